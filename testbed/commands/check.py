@@ -83,7 +83,7 @@ def _show_runs(sweep: Sweep, file: Path | str) -> None:
     from testbed.runner.tuner.search import count_trials
     from testbed.runner.tuner.tuning import assume_finalists
     from testbed.spec.loader.training_notes import describe_optimisers
-    from testbed.spec.search_space import format_values
+    from testbed.spec.search.space import format_values
     from testbed.workload.checks import describe_workload
 
     experiment, runs, num_runs = sweep.first, sweep.runs, len(assume_finalists(sweep).runs)

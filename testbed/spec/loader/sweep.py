@@ -18,8 +18,8 @@ from testbed.spec.loader.source_file import SourceFile
 from testbed.spec.parsing.diagnostics import Diagnostic, raise_diagnostics
 from testbed.spec.parsing.yaml_loader import Document
 from testbed.spec.run import RunSpec
+from testbed.spec.search.planning import count_repeats
 from testbed.spec.sections.seeds import format_count_hint
-from testbed.spec.sections.tuning import count_repeats
 
 MAX_RUNS = 100_000
 """Maximum number of runs in a file, including tuning trials. Planning keeps all of them in memory."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from testbed.spec.sections.tuning import ALL_ALGORITHMS
+from testbed.spec.search.planning import ALL_ALGORITHMS
 
 if TYPE_CHECKING:
     from testbed.spec.loader.sweep import Sweep

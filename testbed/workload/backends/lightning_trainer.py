@@ -1,23 +1,66 @@
-"""What a Lightning module finds as `self.trainer`: the progress of all workers, and nothing that records."""
+"""What a Lightning module finds as `self.trainer`: the progress of all workers, and its optimisers in one form."""
 
 from __future__ import annotations
 
 import math
 from collections import defaultdict
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from functools import cached_property
 from types import SimpleNamespace
 from typing import Any
 
 import torch
 from torch import nn
+from torch.optim import Optimizer
 
-from testbed.workload.torch_optim.factory import Configuration
+from testbed.usercode.errors import UserCodeError, describe_type
 
 DEFAULT_EPOCHS = 1000
 """Length of a run that has no limit on samples. It is Lightning's default, and serves only in trials."""
 TRIAL_EPOCH_SIZE = 10_000
 """Steps in an epoch until `set_sizes` is called."""
 LENGTH_ATTRIBUTES = ("estimated_stepping_batches", "max_epochs", "max_steps")
+
+
+class OptimiserError(UserCodeError):
+    """Raised when an optimiser or a scheduler fails, or cannot be used."""
+
+
+@dataclass(frozen=True)
+class SchedulerConfig:
+    """A scheduler with the keys of Lightning's `lr_scheduler_config`."""
+
+    scheduler: Any
+    interval: str
+    frequency: int = 1
+
+
+@dataclass
+class Configuration:
+    """What `configure_optimizers` returns, in one form."""
+
+    optimisers: list[Optimizer] = field(default_factory=list)
+    schedulers: list[SchedulerConfig] = field(default_factory=list)
+
+    def add(self, value: Any, interval: str, frequency: int = 1) -> None:
+        """Add the optimisers and schedulers in any form that Lightning accepts."""
+        if isinstance(value, Optimizer):
+            self.optimisers.append(value)
+        elif isinstance(value, (list, tuple)):
+            for item in value:
+                self.add(item, interval, frequency)
+        elif isinstance(value, Mapping):
+            for key in ("optimizer", "lr_scheduler", "scheduler"):
+                self.add(value.get(key), value.get("interval", interval), value.get("frequency", frequency))
+        elif hasattr(value, "optimizer") and hasattr(value, "step"):
+            if interval not in ("step", "epoch"):
+                raise OptimiserError(f'the interval of a scheduler is "{interval}"; use "step" or "epoch"')
+            self.schedulers.append(SchedulerConfig(value, interval, frequency))
+        elif value is not None:
+            raise OptimiserError(
+                f"got {describe_type(value)}; return instances of torch.optim.Optimizer and schedulers"
+            )
 
 
 class _Sink:
@@ -135,7 +178,7 @@ class TrainerView:
         return configuration
 
     @property
-    def optimizers(self) -> list[torch.optim.Optimizer]:
+    def optimizers(self) -> list[Optimizer]:
         self.reads.add("optimizers")
         return self.configuration.optimisers
 

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import inspect
 import json
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
@@ -16,52 +15,13 @@ from torch.optim import Optimizer
 
 from testbed.spec.run import Workload
 from testbed.spec.training import MUON, OWN_OPTIMISER, TORCH_OPTIMISERS
-from testbed.usercode.errors import UserCodeError, describe_type, format_call_error
+from testbed.usercode.errors import UserCodeError, format_call_error
 from testbed.usercode.loader import load_function
+from testbed.workload.backends.lightning_trainer import Configuration, OptimiserError
 
 ADAMW_LR = 1e-3
 """Default rate of the tensors that Muon leaves to AdamW, which is PyTorch's default for AdamW."""
 _FIRST_VERSIONS = {"Muon": "2.9", "Adafactor": "2.5"}
-
-
-class OptimiserError(UserCodeError):
-    """Raised when an optimiser or a scheduler fails, or cannot be used."""
-
-
-@dataclass(frozen=True)
-class SchedulerConfig:
-    """A scheduler with the keys of Lightning's `lr_scheduler_config`."""
-
-    scheduler: Any
-    interval: str
-    frequency: int = 1
-
-
-@dataclass
-class Configuration:
-    """What `configure_optimizers` returns, in one form."""
-
-    optimisers: list[Optimizer] = field(default_factory=list)
-    schedulers: list[SchedulerConfig] = field(default_factory=list)
-
-    def add(self, value: Any, interval: str, frequency: int = 1) -> None:
-        """Add the optimisers and schedulers in any form that Lightning accepts."""
-        if isinstance(value, Optimizer):
-            self.optimisers.append(value)
-        elif isinstance(value, (list, tuple)):
-            for item in value:
-                self.add(item, interval, frequency)
-        elif isinstance(value, Mapping):
-            for key in ("optimizer", "lr_scheduler", "scheduler"):
-                self.add(value.get(key), value.get("interval", interval), value.get("frequency", frequency))
-        elif hasattr(value, "optimizer") and hasattr(value, "step"):
-            if interval not in ("step", "epoch"):
-                raise OptimiserError(f'the interval of a scheduler is "{interval}"; use "step" or "epoch"')
-            self.schedulers.append(SchedulerConfig(value, interval, frequency))
-        elif value is not None:
-            raise OptimiserError(
-                f"got {describe_type(value)}; return instances of torch.optim.Optimizer and schedulers"
-            )
 
 
 def list_groups(optimisers: list[Optimizer]) -> list[dict[str, Any]]:

@@ -17,7 +17,8 @@ from torch.optim.lr_scheduler import OneCycleLR
 from testbed.spec.run import Workload
 from testbed.spec.training import OWN_OPTIMISER
 from testbed.usercode.errors import UserCodeError
-from testbed.workload.torch_optim.factory import Configuration, SchedulerConfig, attribute_errors, list_groups
+from testbed.workload.backends.lightning_trainer import Configuration, SchedulerConfig
+from testbed.workload.torch_optim.factory import attribute_errors, list_groups
 
 MIN_FACTOR = 1e-12
 """Lower bound of `get_factor`, since algorithms may divide by the learning rate."""

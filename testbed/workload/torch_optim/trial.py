@@ -20,21 +20,19 @@ from testbed.usercode.errors import UserCodeError
 from testbed.usercode.loader import observe
 from testbed.workload.backends.cross_entropy import run_eagerly
 from testbed.workload.backends.lightning import LightningStep, SkippedBatch
-from testbed.workload.backends.lightning_hooks import HookError, HookTrial, has_hooks
-from testbed.workload.backends.lightning_trainer import LENGTH_ATTRIBUTES
+from testbed.workload.backends.lightning_trainer import LENGTH_ATTRIBUTES, Configuration, OptimiserError
 from testbed.workload.backends.pytorch import TorchBackend
 from testbed.workload.batch_reader import BatchReader
 from testbed.workload.datasets.registry import load_dataset
 from testbed.workload.seeding import list_changed_rngs, seed_global_rngs
 from testbed.workload.task import resolve_task
 from testbed.workload.torch_optim.factory import (
-    Configuration,
-    OptimiserError,
     configure,
     list_groups,
 )
 from testbed.workload.torch_optim.handle import State
 from testbed.workload.torch_optim.hidden_matrices import list_hidden_matrices
+from testbed.workload.torch_optim.lightning_hooks import HookError, HookTrial, has_hooks
 from testbed.workload.torch_optim.scheduler import list_nominal_rates
 from testbed.workload.torch_optim.stepper import Stepper
 
@@ -190,6 +188,11 @@ def _take_steps(stepper: Stepper, net: TorchBackend, step_size: int, *, is_packe
             if "closure" in str(error.__cause__).lower():
                 raise _refuse_closure(type(stepper.configuration.optimisers[0]).__name__) from None
             raise
+        rates = [group["lr"] for group in list_groups(optimisers.items)]
+        stepper.schedule.apply(list_groups(optimisers.items), step, lr)
+        if rates != [group["lr"] for group in list_groups(optimisers.items)]:
+            problem = 'the optimiser changes its groups\' "lr", which every step sets anew'
+            raise OptimiserError(f'{problem}; keep its own factor under another key, and multiply "lr" by it')
         state = optimisers.pack() if is_packed else optimisers
     return model, optimisers.pack()
 

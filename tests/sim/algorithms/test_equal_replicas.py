@@ -87,7 +87,7 @@ def test_custom_replicas_that_accumulate_gradients_agree(method: str) -> None:
     solve(Accumulating, problem=Quadratic(4, workload), network=build_random_star(4), step=0.0005, horizon=3)
     assert len(rates) > 2
     for version, applied in rates.items():
-        assert list(applied) == [pytest.approx(0.1 * (0.1 + 0.9 * (14 * 16 * version // 64 * 64) / 100_000))]
+        assert list(applied) == [pytest.approx(0.1 * (0.1 + 0.9 * ((14 * 16 * version - 1) // 64 * 64) / 100_000))]
 
 
 def test_slowmo_replicas_agree() -> None:

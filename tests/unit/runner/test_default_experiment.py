@@ -19,7 +19,7 @@ from testbed.record.results import load_results
 from testbed.runner.loading import read_experiment, read_single
 from testbed.setup import preview
 from testbed.spec.loader.ineffective_settings import check_containers
-from testbed.spec.sections.tuning import apply_point
+from testbed.spec.search.planning import apply_point
 from testbed.tools.studies.published import read_publication
 from tests.support.cli import run_without_report
 

@@ -8,7 +8,7 @@ from testbed.api import Range
 from testbed.node.algorithm_loader import list_algorithm_names
 from testbed.runner.loading import read_experiment
 from testbed.spec.parsing.diagnostics import SpecError
-from testbed.spec.search_space import find_near_bound, iter_points
+from testbed.spec.search.space import find_near_bound, iter_points
 
 EXPERIMENT = """
 network: {preset: star, workers: 4, links: {bandwidth: 10 Mbit/s, rtt: 20 ms}}

@@ -7,7 +7,7 @@ import random
 import pytest
 
 from testbed.api.search import Range
-from testbed.spec.search_space import extend_values
+from testbed.spec.search.space import extend_values
 
 
 def is_momentum(value: float) -> bool:

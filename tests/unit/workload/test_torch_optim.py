@@ -38,8 +38,13 @@ class Shared(torch.optim.SGD):
     count = 0
     def step(self):
         Shared.count += 1
-        self.param_groups[0]["lr"] /= Shared.count
+        self.param_groups[0]["weight_decay"] = Shared.count
         super().step()
+
+class Decays(torch.optim.SGD):
+    def step(self):
+        super().step()
+        self.param_groups[0]["lr"] *= 0.99
 
 class Sign(torch.optim.SGD):
     def step(self):
@@ -114,6 +119,7 @@ def make_objective(project, device="cpu", **workload):
         ({"optimizer": "./user.py:Sam"}, "Sam needs a closure"),
         ({"optimizer": "./user.py:ScheduleFree"}, "ScheduleFree has an evaluation mode"),
         ({"optimizer": "./user.py:Shared"}, "would share a state"),
+        ({"optimizer": "./user.py:Decays"}, "changes its groups'"),
         ({"optimizer": "./user.py:plateau"}, 'ReduceLROnPlateau needs the argument "metrics"'),
         ({"optimizer": "./user.py:fixed"}, "do not depend on the argument lr"),
         ({"optimizer": "./user.py:Missing"}, "is not a function in this module"),

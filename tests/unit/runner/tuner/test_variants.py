@@ -12,7 +12,7 @@ from testbed.runner.loading import read_experiment
 from testbed.runner.tuner.search import read_searches
 from testbed.runner.tuner.tuning_trials import run_trials
 from testbed.spec.loader.sweep import Sweep
-from testbed.spec.sections.tuning import VARIANT_REVISION, Search
+from testbed.spec.search.planning import VARIANT_REVISION, Search
 from testbed.templates.generate import copy_algorithm
 from tests.support.cli import run_without_report
 from tests.support.timeout import TIMEOUT
