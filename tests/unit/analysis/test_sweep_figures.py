@@ -32,6 +32,7 @@ def comparison(tmp_path_factory):
 def test_points_are_at_their_ticks_and_a_clipped_end_has_an_arrowhead(comparison, plot):
     (axes,) = plot(comparison.sweep, [results for _, results in comparison.configs]).axes
     assert {float(x) for line in axes.lines for x in line.get_xdata()} == {0, 1, 2}
+    assert all(len(line.get_xdata()) for line in axes.lines if not line.get_clip_on())  # or the layout collapses
     (arrowhead,) = (line for line in axes.lines if line.get_marker() is ARROWHEADS["high"])
     assert arrowhead.get_xydata().tolist() == [[1, pytest.approx(axes.get_ylim()[1])]]
 
