@@ -2,8 +2,9 @@
 
     python benchmarks/optimiser_step.py [--engines sim virtual] [--algorithms nbsync ...] [--width 32] [--steps 500]
 
-The model is a transformer block, trained with Muon, AdamW and a scheduler. A run's time is that of all its processes,
-including the guest, between two steps in mid run. The plain loop is timed in the same process, before and after.
+The model is a transformer block, trained with Muon, AdamW and a scheduler. A run's time is that of its compute process
+and its guest, between two steps in mid run. The plain loop takes turns of ten steps with it, so that other load
+affects both alike.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ import torch
 from torch import nn
 from torch.nn import functional as F
 
-WIDTH, STEPS, WARM_UP = {width}, {steps}, 50
+WIDTH, STEPS, WARM_UP, TURN = {width}, {steps}, 50, 10
 
 def load():
     tokens = torch.randint(128, (1008, 33), generator=torch.Generator().manual_seed(0))
@@ -51,36 +52,43 @@ def optimisers(model, lr):
     items = [torch.optim.Muon(hidden, lr), torch.optim.AdamW(others, lr)]
     return items, [torch.optim.lr_scheduler.CosineAnnealingLR(item, 10 * STEPS) for item in items]
 
-def time_plain_loop():
+def run_plain_loop():
     model = Transformer()
     items, schedulers = optimisers(model, 0.003)
-    batches = iter(torch.utils.data.DataLoader(load()[0], 8, sampler=[i % 1000 for i in range(8 * STEPS)]))
-    for step in range(STEPS // 2 + 5):
-        if step == 5:
-            start = time.process_time()
-        inputs, targets = next(batches)
+    for inputs, targets in torch.utils.data.DataLoader(load()[0], 8, sampler=[i % 1000 for i in range(16 * STEPS)]):
         model.zero_grad()
         F.cross_entropy(model(inputs).flatten(0, 1), targets.flatten()).backward()
         for item in items + schedulers:
             item.step()
-    return (time.process_time() - start) / (STEPS // 2)
+        yield
 
 def read_cpu_time():
     processes = psutil.Process(int(os.environ["BENCHMARK_PID"])).children(recursive=True)
-    return sum(sum(process.cpu_times()[:4]) for process in processes)
+    guests = [process for process in processes if process.name().startswith("linux")]
+    guests += [child for guest in guests for child in guest.children(recursive=True)]
+    return time.process_time() + sum(sum(process.cpu_times()[:2]) for process in set(guests))
 
 class Timed(Transformer):
     calls = 0
 
     def forward(self, tokens):
-        self.calls += self.training and len(tokens) == 8
-        if self.training and self.calls == WARM_UP:
-            self.plain = time_plain_loop()
-            self.start = read_cpu_time()
-        if self.training and self.calls == WARM_UP + STEPS:
-            step = (read_cpu_time() - self.start) / STEPS
-            print("TIMES", step, (self.plain + time_plain_loop()) / 2, flush=True)
+        if self.training and len(tokens) == 8:
+            self.calls += 1
+            self.measure(self.calls - WARM_UP)
         return super().forward(tokens)
+
+    def measure(self, step):
+        if step == 0:
+            self.loop, self.plain = run_plain_loop(), 0.0
+            next(self.loop)
+            self.start = read_cpu_time()
+        if 0 <= step < STEPS and step % TURN == 0:
+            start = time.process_time()
+            for _ in range(TURN):
+                next(self.loop)
+            self.plain += time.process_time() - start
+        if step == STEPS:
+            print("TIMES", (read_cpu_time() - self.start - self.plain) / STEPS, self.plain / STEPS, flush=True)
 """
 EXPERIMENT = """
 network: {{preset: star, workers: 3, links: {{bandwidth: 100 Mbit/s, rtt: 200 ms}}}}

@@ -15,12 +15,12 @@ from tests.support.optimiser_project import SOURCE
 pytestmark = [pytest.mark.serial, pytest.mark.timeout(900)]
 
 EXPERIMENT = """
-network: {preset: star, workers: 1, links: {bandwidth: 10 Mbit/s, rtt: 10 ms}}
+network: {preset: star, workers: 1, links: {bandwidth: 10 Mbit/s, rtt: 0 ms}}
 workload: {data: digits, model: mlp, batch_size: 8, optimizer: ./user.py:groups, lr: 0.1, lr_cosine: 100%,
   save_model: true}
 compute: {step: 50 ms}
 algorithms: [ssgd, {fedavg: {local_steps: 2, optimiser_state: keep}}]
-horizon: {rounds: 6, evaluate_every: 10 ms}
+horizon: {rounds: 6, time: 60 s, evaluate_every: 10 ms}
 fidelity: {round_trip: 50 ms, goodput: 50%}
 engine: sim
 """

@@ -82,8 +82,8 @@ def test_schedule_that_outlasts_the_run_gets_its_length(tmp_path, limit):
     sections = {"workload": WORKLOAD | {"lr_cosine": "40 steps"}, "horizon": {**limit, "target": "60%"}}
     project = Project(tmp_path, algorithms=[{"fedavg": {"fraction": 0.5}}], **sections)
     (caveat,) = (item for item in project.run().summary.caveats if "lr_cosine" in item.text)
-    assert f"{4 * 10 * 32:,} samples" in caveat.action
-    fitted = project.run("workload.lr_cosine=1280", results="advised")
+    assert "set it to 100%" in caveat.action
+    fitted = project.run("workload.lr_cosine=100%", results="advised")
     assert not any("lr_cosine" in item.text for item in fitted.summary.caveats)
 
 

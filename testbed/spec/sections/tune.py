@@ -42,7 +42,7 @@ class RangeSection(Section):
         return self
 
 
-@accepts(list[Any], RangeSection)
+@accepts(list[Any], RangeSection, dict[str, list[Any] | RangeSection])  # the last for optimizer_options
 def _parse_values(value: Any) -> Range | tuple[Any, ...]:
     """Parse a range or a list of choices."""
     if isinstance(value, dict):

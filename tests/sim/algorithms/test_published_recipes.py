@@ -29,15 +29,11 @@ def run(name, workers, seconds, **hyper):
 
 
 class PlainLoop:
-    """Steps on the mean gradient of some workers. Only the gradient of the loss comes from the testbed.
+    """Steps on the mean gradient of some workers. Only the gradient of the loss comes from the testbed."""
 
-    `counts_batch_first` holds for algorithms that read the rate after computing the gradient.
-    """
-
-    def __init__(self, workers, ranks, counts_batch_first=False):
+    def __init__(self, workers, ranks):
         self.objective = Objective(PLAIN, workers, seed=1)
         self.ranks = ranks
-        self.drop = DROP - 1 if counts_batch_first else DROP
         self.steps = 0
         self.weights = torch.tensor(self.objective.initial)
         self.optimiser = torch.optim.SGD([self.weights], PLAIN.lr, MOMENTUM, weight_decay=WEIGHT_DECAY)
@@ -45,7 +41,7 @@ class PlainLoop:
     def train(self, model, steps):
         self.weights.copy_(torch.tensor(model))
         for _ in range(steps):
-            if self.steps == self.drop:
+            if self.steps == DROP:
                 self.optimiser.param_groups[0]["lr"] /= 10
             self.weights.grad = torch.stack([self._compute_gradient(rank) for rank in self.ranks]).mean(0)
             self.optimiser.step()
@@ -64,7 +60,7 @@ def assert_close(actual, expected):
 @pytest.mark.parametrize(("name", "workers", "node"), [("ssgd", 3, "server"), ("adpsgd", 1, "w1"), ("netmax", 1, "w1")])
 def test_each_version_is_one_step(name, workers, node):
     history = get_models(run(name, workers, 0.7), node)
-    loop = PlainLoop(workers, range(workers), counts_batch_first=True)
+    loop = PlainLoop(workers, range(workers))
     model = loop.objective.initial
     for version in range(1, 2 * DROP):
         model = loop.train(model, 1)
