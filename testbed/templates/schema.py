@@ -29,6 +29,7 @@ from testbed.spec.parsing.yaml_loader import parse_yaml
 from testbed.spec.run import Workload
 from testbed.spec.sections.algorithms import MAX_LR, build_hparams_section
 from testbed.spec.sections.horizon import HorizonSection
+from testbed.spec.sections.optimiser import OPTIMISERS
 from testbed.spec.sections.table import TableSection
 from testbed.spec.sections.workload import WorkloadSection
 from testbed.spec.training import TRAINING_KEYS
@@ -76,9 +77,14 @@ def build_schema() -> Schema:
     }
     workload["model"] |= {"anyOf": [_describe_choices(sorted(catalogue.models)), custom]}
     workload["payload"] |= {"anyOf": [_describe_choices(sorted(catalogue.models)), builder.convert(SIZE)]}
+    for key in ("optimiser", "optimizer"):
+        workload[key] |= {"anyOf": [_describe_choices(sorted(OPTIMISERS)), custom]}
     del workload["data"]["type"]
     complete = _require(Experiment, optional={"name"})
-    complete["properties"] = {"workload": _require(WorkloadSection), "horizon": _require(HorizonSection)}
+    # A custom model may be a Lightning module, which has its own rate.
+    has_custom_model = {"required": ["model"], "properties": {"model": custom}}
+    required = {"if": has_custom_model, "then": _require(WorkloadSection, {"lr"}), "else": _require(WorkloadSection)}
+    complete["properties"] = {"workload": required, "horizon": _require(HorizonSection)}
     timed = _require(Experiment, optional={"name", "horizon"})
     timed["properties"] = {"workload": {"required": ["precision"]}}
     has_parameters = {"required": ["workload"], "properties": {"workload": {"required": ["parameters"]}}}
