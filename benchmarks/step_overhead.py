@@ -102,7 +102,7 @@ def execute(case: Case, algorithm: str, folder: Path) -> None:
     from testbed.workload.objective import Objective
 
     (run,) = (run for run in read_experiment(Path("case.yaml"), "sim").runs if run.algorithm.name == algorithm)
-    steps = record_calls(Objective, "compute_gradient")
+    steps = record_calls(Objective, "_check_loss")  # once in every step
     forward: list[tuple[float, float]] = []
     backward: list[tuple[float, float]] = []
     if case.model == "resnet18-bn":

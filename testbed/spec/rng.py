@@ -26,7 +26,14 @@ class RngStream(IntEnum):
 
 
 def make_rng(seed: int, stream: RngStream, *indices: int) -> np.random.Generator:
-    """Create the generator for `stream` and `indices`. Spawn keys avoid the collisions of seed arithmetic."""
+    """Create the generator for `stream` and `indices`."""
     import numpy as np  # not every guest needs NumPy
 
-    return np.random.default_rng(np.random.SeedSequence(seed, spawn_key=(int(stream), *indices)))
+    return np.random.default_rng(make_seed_sequence(seed, stream, *indices))
+
+
+def make_seed_sequence(seed: int, stream: RngStream, *indices: int) -> np.random.SeedSequence:
+    """Create the seed of that generator. Spawn keys avoid the collisions of seed arithmetic."""
+    import numpy as np
+
+    return np.random.SeedSequence(seed, spawn_key=(int(stream), *indices))

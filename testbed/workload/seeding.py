@@ -10,12 +10,13 @@ from contextlib import contextmanager
 
 import numpy as np
 
-from testbed.spec.rng import RngStream, make_rng
+from testbed.spec.rng import RngStream, make_seed_sequence
 
 
 def get_step_seed(seed: int, rank: int, offset: int) -> int:
     """Return the seed for the mini-batch at `offset` in a worker's sample stream."""
-    return int(make_rng(seed, RngStream.STEP, rank, offset).integers(2**32))
+    # This is the first of `make_rng(...).integers(2**32)`, at a fraction of its cost.
+    return np.random.PCG64(make_seed_sequence(seed, RngStream.STEP, rank, offset)).random_raw() % 2**32
 
 
 def start_gpu() -> None:
@@ -30,25 +31,39 @@ def start_gpu() -> None:
 @contextmanager
 def seed_global_rngs(seed: int) -> Iterator[None]:
     """Seed the global RNGs of Python, NumPy and PyTorch, and restore their CPU states afterwards."""
-    import torch
+    with keep_global_rngs():
+        set_global_seed(seed)
+        yield
 
+
+@contextmanager
+def keep_global_rngs() -> Iterator[None]:
+    """Restore the CPU states of the global RNGs after a block."""
     restore = save_global_rngs()
-    random.seed(seed)
-    np.random.seed(seed % 2**32)
-    torch.default_generator.manual_seed(seed)  # torch.manual_seed is too slow to call at every step
-    if torch.cuda.is_initialized():  # type: ignore[no-untyped-call]
-        torch.cuda.manual_seed_all(seed)
     try:
         yield
     finally:
         restore()
 
 
+def set_global_seed(seed: int) -> None:
+    """Seed the global RNGs of Python, NumPy and PyTorch."""
+    import torch
+
+    random.seed(seed)
+    np.random.seed(seed % 2**32)
+    torch.default_generator.manual_seed(seed)  # torch.manual_seed is too slow to call at every step
+    if torch.cuda.is_initialized():  # type: ignore[no-untyped-call]
+        torch.cuda.manual_seed_all(seed)
+
+
 def save_global_rngs() -> Callable[[], None]:
     """Return a function that restores the current CPU states of the global RNGs."""
     import torch
 
-    states = random.getstate(), np.random.get_state(), torch.get_rng_state()
+    name, keys, *position = np.random.get_state()
+    numpy_state = name, keys.tolist(), *position  # NumPy restores a list 15 times as fast as an array
+    states = random.getstate(), numpy_state, torch.get_rng_state()
 
     def restore() -> None:
         random.setstate(states[0])

@@ -13,6 +13,7 @@ EQUIVALENT_SOURCES = {
     "6375a11e3896b6c7": "d70fcaf0f806036e",  # async_diloco.py
     "c730723cc9c5d4ee": "85217095ac460717",  # divshare.py
     "aad31ce15d8933c9": "3eeb0251ff70a7dc",  # fair_asgd.py
+    "a10a0879e759f995": "1638c3ba4e742c4d",  # fedavg.py
     "9028867855554f21": "9a0118860f2b4a4a",  # groups_in_turn.py
     "1dce3e8488ab9377": "235b519533c662b3",  # gssp.py
     "92e658480ed2bcd0": "b9b8c302736f0752",  # halos.py

@@ -46,6 +46,8 @@ def _count_frames(error: Exception) -> int:
 
 def to_device(value: Any, device: str) -> Any:
     """Convert the arrays in a batch to tensors, and move all tensors to a device."""
+    if type(value) is torch.Tensor and device == "cpu":
+        return value
 
     def convert(leaf: Any) -> Any:
         if isinstance(leaf, np.ndarray) and leaf.dtype.kind in "biuf":

@@ -152,6 +152,8 @@ class Criterion:
         """Whether the loss fits the outputs to the values of the labels."""
         self._reshapes_labels = False
         self._casts_labels = False
+        self._plain_signatures: set[object] = set()
+        """Shapes and types of class scores and labels that `require_prediction` has returned unchanged."""
 
     def get_model_loss(self, output: Any) -> torch.Tensor | None:
         """Return the loss that the model computed itself, or None."""
@@ -326,12 +328,32 @@ class Criterion:
                 raise OutputError(f"returns logits for {size} classes, but a label is {int(invalid[0])}; {hint}")
         return prediction
 
+    def compute_built_in(self, output: Any, target: Any, *, is_reported: bool = True) -> torch.Tensor:
+        """Return the mean of a built-in loss. Shapes that needed no alignment are not checked again.
+
+        PyTorch's own mean is faster and has the same gradient, but a loss that `is_reported` rounds as in `Prediction`.
+        """
+        signature = None
+        if type(output) is torch.Tensor and type(target) is torch.Tensor and not self.activation:
+            signature = output.shape, target.shape, target.dtype
+        if signature in self._plain_signatures:
+            labels = target.tolist()
+            if min(labels) >= 0 and max(labels) < output.shape[1] and self._ignore_index not in labels:
+                if is_reported:
+                    return functional.cross_entropy(output, target, reduction="none").mean()
+                return functional.cross_entropy(output, target)
+        prediction = self.require_prediction(output, target)
+        is_unchanged = prediction.logits is output and prediction.target is target
+        if signature and is_unchanged and prediction.task is Task.MULTI_CLASS and target.ndim == 1 and len(target):
+            self._plain_signatures.add(signature)
+        return prediction.compute_mean_loss(self._loss)
+
     def __call__(self, output: Any, target: Any) -> torch.Tensor:
         """Return the mean loss of a batch."""
         if self._function is None:
             if self.uses_model_loss and (loss := self.get_model_loss(output)) is not None:
                 return loss.mean()
-            return self.require_prediction(output, target).compute_mean_loss(self._loss)
+            return self.compute_built_in(output, target)
         if self._family.endswith("entropy") and (prediction := self.align(output, target)):
             if self._family == "cross_entropy" and prediction.task is Task.BINARY and self._info.task != "multi_label":
                 problem = f"{self._loss} needs one class per sample or pixel, but some have none or several"

@@ -12,6 +12,7 @@ import warnings
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
+from functools import cached_property
 from typing import Any
 
 import torch
@@ -96,6 +97,19 @@ class InferredStep(Step):
         if labels is None and self.loss_name:
             labels = inputs
         return StepResult(output, self.criterion.get_logits(output), labels, self.criterion.get_model_loss(output))
+
+    @cached_property
+    def is_direct(self) -> bool:
+        """Whether a built-in loss takes the outputs for arrays on the CPU. It is known after `calibrate`."""
+        is_simple_call = self.device == "cpu" and not self.info.lazy and not self._target_parameter
+        return is_simple_call and self._train_criterion.is_built_in
+
+    def backpropagate(self, inputs: Any, labels: torch.Tensor, *, is_reported: bool) -> torch.Tensor:
+        """Compute the gradients and the loss of a step that `is_direct`, without building its result."""
+        with self.attribute_errors():
+            loss = self._train_criterion.compute_built_in(self._call(inputs), labels, is_reported=is_reported)
+            loss.backward()  # type: ignore[no-untyped-call]
+        return loss.detach()
 
     def _restore_sample_axis(self, output: Any) -> Any:
         """Add the axis that a model's `squeeze` has removed from its outputs for a single sample."""

@@ -49,6 +49,11 @@ class Graph:
     name: str
 
 
+@pytest.fixture(autouse=True)
+def private_cache(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+
+
 def count_reads(make, passes=3, **options):
     """Return how often each batch was read in several passes, and the batches of the last."""
     reads = Counter()
