@@ -31,7 +31,7 @@ from testbed.analysis.figures.drawing.worker_groups import MAX_WORKERS, describe
 from testbed.analysis.figures.slow_pulls import SlowPulls, measure_slow_pulls
 from testbed.analysis.measures.peer_selection import (
     POLICY_METRIC,
-    compute_mean_policy,
+    compute_mean_policies,
     compute_pull_fractions,
     compute_time_average,
     get_policies,
@@ -77,9 +77,10 @@ def plot_peer_selection(
     matrices = [compute_pull_fractions(run, workers, *span) for span in spans]
     slow = [_mask_slow_paths(run, workers, set(find_slow_ports(rates, *span))) for span in spans]
     cells = []
-    for span, matrix, mask in zip(spans, matrices, slow, strict=True):
+    policies = compute_mean_policies(run, workers, spans)
+    for span, policy, matrix, mask in zip(spans, policies, matrices, slow, strict=True):
         period = "{:.0f}\N{EN DASH}{:.0f} s".format(*span)
-        cells += [(period, compute_mean_policy(run, workers, *span), mask)] if has_policy else []
+        cells += [(period, policy, mask)] if has_policy else []
         cells += [("observed" if has_policy else period, matrix, mask)]
     notes = ["Each row shows the distribution of a worker's pulls over its peers in that period"]
     if has_policy:
@@ -104,8 +105,9 @@ def plot_peer_selection(
         axes.imshow(matrix, cmap=CMAP, norm=norm)
         axes.add_collection(LineCollection(trace_outline(mask), colors=RED, linewidths=1, label="slowed"))
         paper.set_title(axes, title)
-        axes.set_xticks(range(len(workers)), workers, rotation=90)
-        axes.set_yticks(range(len(workers)), workers)
+        axes.tick_params("x", labelrotation=90)
+    grid[0].set_xticks(range(len(workers)), workers)  # this updates every panel, as they share their axes
+    grid[0].set_yticks(range(len(workers)), workers)
     fig.supxlabel("Source peer", fontsize=LABEL_SIZE)
     fig.supylabel("Worker", fontsize=LABEL_SIZE)
     paper.add_colour_bar(fig, grid, norm, PercentFormatter(1.0, 0))
@@ -133,9 +135,10 @@ def plot_slow_link(results: Results | Comparison) -> Figure | None:
 
 def _trace_slow_peers(run: Results, pulls: SlowPulls) -> dict[str, pd.Series[float]]:
     """Return the planned probability that a pull crosses a slow link, by legend label."""
+    by_worker = get_policies(run)
     lines = {}
     for worker, slow in pulls.slow_peers.items():
-        policies = get_policies(run, worker)
+        policies = by_worker[worker]
         peers = " or ".join(slow) if len(slow) <= 2 else f"one of {len(slow)} peers"
         lines[f"{worker} pulls from {peers}"] = (policies[slow].sum(axis=1) / policies.sum(axis=1)).fillna(0.0)
     if len(lines) > MAX_LINES or len({line.iloc[0] for line in lines.values()}) > 1:  # one uniform value for all

@@ -46,7 +46,7 @@ def measure_slow_pulls(run: Results) -> SlowPulls | None:
     spec = get_run_spec(run)
     if spec.network.has_unknown_routes:
         return None
-    neighbours = {worker: list_neighbours(spec, run.notes, worker) for worker in spec.network.workers}
+    neighbours = list_neighbours(spec, run.notes)
     rates = get_port_rates(run, spec)
     event = find_longest_slowdown(rates, spec.horizon.time)
     if event and (pulls := _count_pulls(run, neighbours, event, is_event=True)):
@@ -68,13 +68,15 @@ def _count_pulls(
     ports = set(slowdown.ports)
     notes = run.notes
     pulls = notes[(notes["name"] == PULL_METRIC) & notes["time"].between(slowdown.start, slowdown.end)]
+    sources_by_worker = dict(list(pulls.groupby("node")["peer"]))
     slow_peers = {}
     observed = []
     uniform = []
     for worker, peers in neighbours.items():
+        if not ports or (sources := sources_by_worker.get(worker)) is None:
+            continue
         slow = [peer for peer in peers if ports.intersection(get_path_ports(network, peer, worker))]
-        sources = pulls["peer"][pulls["node"] == worker]
-        if 0 < len(slow) < len(peers) and len(sources):
+        if 0 < len(slow) < len(peers):
             slow_peers[worker] = slow
             observed.append(sources.isin(slow).mean())
             uniform.append(len(slow) / len(peers))

@@ -41,7 +41,7 @@ from testbed.tools.dashboard.chart import (
 )
 from testbed.tools.dashboard.compare import Experiment, describe_workload
 from testbed.tools.dashboard.runs import ExperimentRuns, Run, RunScanner, Stage, describe_active_commands
-from testbed.tools.dashboard.summary import Curve, PageData, SummaryLoader
+from testbed.tools.dashboard.summary import Curve, Detail, PageData, SummaryLoader
 from testbed.tools.what_if.findings import has_findings
 
 REPORT_FILES = ("report.html", "sweep.png")
@@ -161,11 +161,11 @@ class ResultIndex:
         location = entry.relative_to(self.root).as_posix()
         return replace(card, path=location, report=_find_report(entry), partial_note=read_partial_note(entry))
 
-    def read(self, path: Path, detailed: bool = False) -> Iterator[Experiment]:
+    def read(self, path: Path, detail: Detail = Detail.BRIEF) -> Iterator[Experiment]:
         """Yield the experiment in `path`, if any, or each configuration of a sweep. See `load_summary`."""
         for experiment, group in (experiments := self.find_experiments(path)).items():
             if group.runs:
-                data = None if _any_active(group.runs) else self._loader.load_now(experiment, group.runs, detailed)
+                data = None if _any_active(group.runs) else self._loader.load_now(experiment, group.runs, detail)
                 yield self._build_experiment(experiment, group, data)
             elif len(experiments) == 1:
                 counts = sum(run.outcome == "done" for run in group.trials), len(group.trials)
@@ -176,7 +176,7 @@ class ResultIndex:
         """Return the experiment that consists only of the run in `path`, or None if there is no such run."""
         if (run := self._scanner.read_run(path)) is None:
             return None
-        data = None if run.active else self._loader.load_now(path.parents[1], [run], detailed=True, only=True)
+        data = None if run.active else self._loader.load_now(path.parents[1], [run], Detail.FULL, only=True)
         return self._build_experiment(path.parents[1], ExperimentRuns([run]), data)
 
     def _build_experiment(self, path: Path, group: ExperimentRuns, data: PageData | None) -> Experiment:

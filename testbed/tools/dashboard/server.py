@@ -58,6 +58,7 @@ from testbed.tools.dashboard.overview import (
 )
 from testbed.tools.dashboard.run_table import build_run_table
 from testbed.tools.dashboard.runs import Stage, is_addressable
+from testbed.tools.dashboard.summary import Detail
 
 LOOPBACK = ("localhost", "*.localhost", "127.0.0.1", "[::1]", "::1")
 """Host names of the loopback interface. Any other name in a local request indicates DNS rebinding."""
@@ -159,8 +160,10 @@ class _Pages:
         """Render the page of one experiment or a comparison. `directory` is the experiment's or an algorithm's."""
         params = request.query_params
         plot = params.get("plot", "time")
-        detailed = directory is not None or plot != "time"
-        experiments = [entry for path in paths for entry in self._index.read(path, detailed)]
+        detail = Detail.BRIEF if plot == "time" else Detail.AXES
+        if directory is not None:
+            detail = Detail.FULL
+        experiments = [entry for path in paths for entry in self._index.read(path, detail)]
         experiments = experiments[:1] if directory else experiments  # without any that are nested in it
         algorithm = directory.name if directory and directory not in paths else params.get("algorithm", "")
         plots = list_plots(experiments) if directory else {key: AXES[key][0] for key in AXES if key != "energy"}

@@ -18,7 +18,7 @@ from testbed.analysis.figures.drawing.link_rates import (
 )
 from testbed.analysis.figures.paper.utilisation_map import plot_utilisation_map
 from testbed.analysis.figures.peer_selection import (
-    compute_mean_policy,
+    compute_mean_policies,
     compute_pull_fractions,
     plot_peer_selection,
     trace_outline,
@@ -159,8 +159,9 @@ def test_policy_is_time_weighted() -> None:
     results = make_run_results(
         run, notes=[*notes, (10.0, "w0", "weight", "w1", 0.5), (10.0, "w1", "weight", "w0", 0.5)]
     )
-    np.testing.assert_allclose(compute_mean_policy(results, workers, 0.0, 60.0)[:2], [[0.1, 0.5, 0.4], [0.5, 0, 0.5]])
-    np.testing.assert_allclose(compute_mean_policy(results, workers, 60.0, 120.0)[0], [1, 0, 0])
+    first, second = compute_mean_policies(results, workers, [(0.0, 60.0), (60.0, 120.0)])
+    np.testing.assert_allclose(first[:2], [[0.1, 0.5, 0.4], [0.5, 0, 0.5]])
+    np.testing.assert_allclose(second[0], [1, 0, 0])
     figure = plot_peer_selection(results)
     assert figure is not None
     assert [axes.get_title(loc="left") for axes in figure.axes[:4]] == [
