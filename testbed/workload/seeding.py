@@ -7,6 +7,7 @@ import random
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from typing import Any
 
 import numpy as np
 
@@ -62,7 +63,7 @@ def save_global_rngs() -> Callable[[], None]:
     import torch
 
     name, keys, *position = np.random.get_state()
-    numpy_state = name, keys.tolist(), *position  # NumPy restores a list 15 times as fast as an array
+    numpy_state: Any = name, np.asarray(keys).tolist(), *position  # NumPy restores a list 15 times as fast as an array
     states = random.getstate(), numpy_state, torch.get_rng_state()
 
     def restore() -> None:

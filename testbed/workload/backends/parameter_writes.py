@@ -34,7 +34,7 @@ def watch_parameters(net: nn.Module, on_write: Callable[[], None]) -> Iterator[N
         descriptor.__set__(parameter, value)
 
     def describe() -> list[tuple[int, int]]:
-        return [(parameter._version, zlib.crc32(parameter.detach().contiguous().numpy())) for parameter in trainable]
+        return [(parameter._version, zlib.crc32(parameter.detach().numpy().tobytes())) for parameter in trainable]
 
     before = describe()
     nn.Parameter.data = property(get_data, set_data)  # type: ignore[assignment]
