@@ -14,6 +14,13 @@ def measure_tree(pid: int) -> int:
     total = 0
     with suppress(OSError, IndexError):  # the process has exited
         total += 1024 * int(Path(f"/proc/{pid}/smaps_rollup").read_text().split("\nPss:")[1].split()[0])
+    return total + measure_descendants(pid)
+
+
+def measure_descendants(pid: int) -> int:
+    """Return the total PSS of a process's descendants, in bytes."""
+    total = 0
+    with suppress(OSError):
         for children in Path(f"/proc/{pid}/task").glob("*/children"):
             total += sum(measure_tree(int(child)) for child in children.read_text().split())
     return total
