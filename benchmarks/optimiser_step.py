@@ -4,7 +4,7 @@
 
 The model is a transformer block, trained with Muon, AdamW and a scheduler. A run's time is that of its compute process
 and its guest, between two steps in mid run. The plain loop takes turns of ten steps with it, so that other load
-affects both alike.
+affects both alike. Choose algorithms that take one optimiser step per gradient, as that loop does.
 """
 
 from __future__ import annotations
@@ -119,7 +119,7 @@ def main() -> None:
     """Measure each engine."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--engines", nargs="+", default=["sim", "virtual"])
-    parser.add_argument("--algorithms", nargs="+", default=["nbsync", "diloco", "fedavg", "ssgd"])
+    parser.add_argument("--algorithms", nargs="+", default=["nbsync", "diloco", "fedavg"])
     parser.add_argument("--width", type=int, default=32)
     parser.add_argument("--steps", type=int, default=500)
     arguments = parser.parse_args()
