@@ -9,6 +9,7 @@ from testbed.engines.live.run_process import plan_live_network
 from tests.support.cli import run_without_report
 from tests.support.dask_cluster import ClusterCommand, dask_cluster
 from tests.support.host_lab import Lab
+from tests.support.host_results import read_table
 from tests.support.live_run import make_run
 from tests.support.optimiser_project import SOURCE
 
@@ -48,7 +49,12 @@ def test_live(tmp_path):
     write_files(tmp_path)
     result = run_without_report(tmp_path, "x.yaml", "--engine", "live")
     assert result.returncode == 0, result.stderr
-    assert_equals_simulation(tmp_path, "x-live")
+    assert run_without_report(tmp_path, "x.yaml", "--results", "reference").returncode == 0
+    for label in ("ssgd", "fedavg"):  # a live run takes further rounds while it stops
+        real, simulated = (tmp_path / root / label / "seed=1" for root in ("results/x-live", "reference/x"))
+        losses = {row["version"]: row["loss"] for row in read_table(real, "metrics")}
+        last = read_table(simulated, "metrics")[-1]
+        assert losses[last["version"]] == pytest.approx(last["loss"], abs=1e-4)
 
 
 def test_hosts(tmp_path):
