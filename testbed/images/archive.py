@@ -163,17 +163,22 @@ def _read_docker(files: ArchiveReader) -> ImageArchive:
 
 
 def _read_oci(files: ArchiveReader) -> ImageArchive:
-    """Read the layout's only image. Of its copies and its variants for other processors, the first is used."""
-    by_variant: dict[str | None, list[Any]] = {}
-    for entry in files.read_json(OCI_INDEX)["manifests"]:
+    """Read the layout's only image. Of its copies, the first is used, and of its variants, the most basic."""
+    by_variant: dict[str, list[Any]] = {}
+    for entry in sorted(files.read_json(OCI_INDEX)["manifests"], key=_get_variant):
         if manifest := _find_manifest(files, entry):
-            by_variant.setdefault((entry.get("platform") or {}).get("variant"), []).append(manifest)
+            by_variant.setdefault(_get_variant(entry), []).append(manifest)
     manifests = next(iter(by_variant.values()), [])
     count = len({manifest["config"]["digest"] for manifest in manifests})
     if count != 1:
         raise ImageError(f"{files.path} contains {count} images for {GUEST_OS}/{GUEST_ARCH}; save only one")
     manifest = manifests[0]
     return _read_image(files, _locate_blob(manifest["config"]), [_locate_blob(layer) for layer in manifest["layers"]])
+
+
+def _get_variant(entry: Any) -> str:
+    """Return the level of x86-64 that an entry of an index needs. Not every processor has those above v1."""
+    return str((entry.get("platform") or {}).get("variant") or "v1")
 
 
 def _find_manifest(files: ArchiveReader, entry: Any) -> Any:
@@ -187,7 +192,8 @@ def _find_manifest(files: ArchiveReader, entry: Any) -> Any:
         return None
     content = files.read_json(_locate_blob(entry))
     if "manifests" in content:
-        return next(filter(None, (_find_manifest(files, nested) for nested in content["manifests"])), None)
+        entries = sorted(content["manifests"], key=_get_variant)
+        return next(filter(None, (_find_manifest(files, nested) for nested in entries)), None)
     return content if content["config"].get("mediaType") in _IMAGE_TYPES else None
 
 

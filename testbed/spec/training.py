@@ -47,6 +47,8 @@ class TrainingTraits:
     has_scheduler: bool = False
     is_random: bool = False
     """Whether the optimiser draws random numbers."""
+    is_stateless: bool = False
+    """Whether it keeps nothing between its steps."""
     reads_progress: bool = False
     """Whether the gradient depends on a Lightning module's `global_step`, `current_epoch` or `batch_idx`."""
     reads_length: bool = False

@@ -82,13 +82,14 @@ def test_ignores_refactoring_but_detects_swapped_model(tmp_path: Path) -> None:
 
     prelude = "from tests.regression.reference import *; from testbed.runner.staleness import find_pending_runs\n"
     assert run_python("-c", prelude + "run_case('algorithm.ssgd', Path('results'))").returncode == 0
-    for file in ("testbed/workload/backends/numpy_lenet.py", "testbed/engines/sim/engine.py", "algorithms/ssgd.py"):
+    for file in ("testbed/workload/backends/numpy_lenet.py", "testbed/engines/sim/engine.py"):
         append(file, "UNUSED = 1")
     seeds = "from dataclasses import replace; runs = [replace(build_run('algorithm.ssgd'), seed=n) for n in (1, 2)]\n"
     count = "print([len(find_pending_runs(runs, Path('results'), again)) for again in (False, True)])"
     plan = run_python("-c", prelude + seeds + count)
-    assert plan.stdout == "[1, 2]\n"
-    assert "keeping 1 run produced by an earlier version of algorithms/ssgd.py with the same revision" in plan.stderr
+    assert plan.stdout == "[1, 1]\n"
+    append("algorithms/ssgd.py", "UNUSED = 1")
+    assert run_python("-c", prelude + seeds + count).stdout == "[2, 2]\n"
     append("testbed/workload/models/registry.py", "MODELS['transformer'] = MODELS['lstm']")
     update = run_python("-m", "tests.regression.update", "model.transformer")
     assert update.returncode == 1 and "model.transformer: results changed without a new revision" in update.stderr

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from statistics import median
 
 import pandas as pd
@@ -58,6 +58,12 @@ class ScoreOutcome:
     """Lower bound in seconds on an infinite `time`. None if no run was censored, and in older summaries."""
     has_server: bool = False
     """Whether the model that is held is a server's, rather than one for each worker."""
+    last_miss: float | None = field(default=None, compare=False, metadata={"omit_default": True})
+    """The median time of the evaluation before a finite `time`. None if it is unknown."""
+
+    def lags(self, time: float) -> bool:
+        """Return whether this score is known to reach the target after `time`. It may be evaluated less often."""
+        return self.time > time and (self.last_miss is None or self.last_miss >= time)
 
 
 def compare_scores(metrics: pd.DataFrame, horizon: Horizon, ends: Mapping[int, float] = {}) -> dict[str, ScoreOutcome]:
@@ -80,5 +86,15 @@ def compare_scores(metrics: pd.DataFrame, horizon: Horizon, ends: Mapping[int, f
         bound = median([*runs["time"][runs["reached"]], *bounds.values()])
         final = steps.groupby(RUN_KEY)["score"].last().mean()
         rounded_bound = round_time_bound(bound) if bounds else None
-        outcomes[score] = ScoreOutcome(float(time), float(final), rounded_bound, is_averaged_by_server(metrics))
+        last_miss = _find_last_miss(steps, runs) if math.isfinite(time) else None
+        has_server = is_averaged_by_server(metrics)
+        outcomes[score] = ScoreOutcome(float(time), float(final), rounded_bound, has_server, last_miss)
     return outcomes
+
+
+def _find_last_miss(steps: pd.DataFrame, runs: pd.DataFrame) -> float:
+    """Return the median time of the last evaluation before each seed reached the target."""
+    crossings = runs["time"].where(runs["reached"], math.inf).set_axis(runs["seed"])
+    earlier = steps[steps["time"] < steps["seed"].map(crossings)]
+    times = earlier.groupby("seed")["time"].max().reindex(crossings.index, fill_value=0.0)
+    return float(median(times.where(crossings < math.inf, math.inf)))

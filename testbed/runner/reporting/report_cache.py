@@ -76,7 +76,7 @@ def update_report(
 
 def _hash_inputs(comparison: DirectoryComparison) -> str:
     """Return a digest of the result, the stored runs, and the code and the settings that draw them."""
-    state: list[object] = [comparison.path, comparison.sweep]
+    state: list[object] = [comparison.path.resolve(), comparison.sweep]
     for _, results in comparison.configs:
         state += [list(results.specs), results.power, results.pricing]
     state += [hash_package(), *map(version, LIBRARIES), *_describe_style()]

@@ -56,8 +56,8 @@ class Schedule:
             for key, value in group.items():
                 if key == "lr":
                     yield index, key, (max(0.0, float(value)),)
-                elif isinstance(value, float):
-                    yield index, key, (value,)
+                elif isinstance(value, int | float) and not isinstance(value, bool):
+                    yield index, key, (float(value),)
                 elif key == "betas" and None not in value:
                     yield index, key, tuple(map(float, value))
 

@@ -13,6 +13,7 @@ from torch.optim import Optimizer
 
 from testbed.api import Vector
 from testbed.spec.run import Workload
+from testbed.workload.backends.lightning_trainer import OptimiserError
 from testbed.workload.backends.pytorch import USED_MARK, TorchBackend
 from testbed.workload.seeding import seed_global_rngs
 from testbed.workload.torch_optim.factory import attribute_errors, configure, list_groups
@@ -75,13 +76,18 @@ class Stepper:
         """Update a flat tensor in place, given the gradient of each parameter, and return the new state."""
         self._net.load_parameters(model)
         optimisers = self._open(state)
-        self.schedule.apply(list_groups(optimisers.items), samples // self._step_size, lr)
+        groups = list_groups(optimisers.items)
+        self.schedule.apply(groups, samples // self._step_size, lr)
+        rates = [group["lr"] for group in groups]
         for parameter, gradient in zip(self._net.parameters.values(), gradients, strict=True):
             parameter.grad = gradient
         seeding = seed_global_rngs(_derive_seed(gradients)) if self._workload.traits.is_random else nullcontext()
         with seeding, attribute_errors(self._workload, "the optimiser's step"):
             for optimiser in optimisers.items:
                 optimiser.step()
+        if rates != [group["lr"] for group in groups]:
+            problem = 'the optimiser changes its groups\' "lr", which every step sets anew'
+            raise OptimiserError(f'{problem}; keep its own factor under another key, and multiply "lr" by it')
         self._net.store_parameters(model)
         return optimisers
 

@@ -34,7 +34,7 @@ from testbed.workload.torch_optim.handle import State
 from testbed.workload.torch_optim.hidden_matrices import list_hidden_matrices
 from testbed.workload.torch_optim.lightning_hooks import HookError, HookTrial, has_hooks
 from testbed.workload.torch_optim.scheduler import list_nominal_rates
-from testbed.workload.torch_optim.stepper import Stepper
+from testbed.workload.torch_optim.stepper import Optimisers, Stepper
 
 NUM_STEPS = 3
 SPARE_VALUES = 2**14
@@ -59,6 +59,7 @@ def try_training(workload: Workload, num_workers: int, device: str) -> TrainingR
             if isinstance(net.step, LightningStep):
                 if workload.optimiser == OWN_OPTIMISER:
                     _check_step_leaves_optimiser(net, net.step)
+                _check_step_freezes_nothing(net, net.step)
                 if has_hooks(net.module):  # they may save the untrained model over the user's files
                     report = replace(report, warnings=call_confined(_try_hooks, workload, num_workers, device))
     except UserCodeError as error:
@@ -97,6 +98,19 @@ def _check_step_leaves_optimiser(net: TorchBackend, step: LightningStep) -> None
             raise HookError(f"{step.name}: {problem}; return a scheduler from configure_optimizers instead")
 
 
+def _check_step_freezes_nothing(net: TorchBackend, step: LightningStep) -> None:
+    """Refuse a `training_step` that freezes or unfreezes a parameter as training advances."""
+    if step.trainer.reads.isdisjoint(("global_step", "current_epoch")):
+        return
+    before = [parameter.requires_grad for parameter in net.module.parameters()]
+    step.trainer.training_samples = step.trainer.length - 1
+    with suppress(SkippedBatch):
+        step.run_copy(net.sample)
+    if before != [parameter.requires_grad for parameter in net.module.parameters()]:
+        problem = "training_step changes requires_grad, but the parameters that workers exchange are fixed at the start"
+        raise HookError(f"{step.name}: {problem}; keep them trainable, and detach their outputs while they are frozen")
+
+
 def _try_hooks(workload: Workload, num_workers: int, device: str) -> tuple[str, ...]:
     """Return a warning for each hook that could not be tried."""
     with seed_global_rngs(0), run_eagerly():
@@ -113,14 +127,14 @@ def _try_optimiser(workload: Workload, net: TorchBackend, step_size: int) -> Tra
     _check_configuration(configuration, net)
     if workload.optimiser != OWN_OPTIMISER:
         doubled = configure(replace(workload, lr=2 * workload.lr), net.module)
-        if list_nominal_rates(doubled) == list_nominal_rates(configuration):
+        if _list_rates(doubled) == _list_rates(configuration):
             raise OptimiserError("the rates do not depend on the argument lr; pass it to the optimiser or to max_lr")
 
     stepper = Stepper(workload, net, step_size, resolve_task(workload).num_samples)
     if not stepper.schedule.lr:
         raise OptimiserError("all rates are 0; give the optimiser a positive lr")
     with seed_global_rngs(0):
-        model, state = _take_steps(stepper, net, step_size, is_packed=False)
+        model, optimisers = _take_steps(stepper, net, step_size, is_packed=False)
         is_random = bool(list_changed_rngs(0))
     with seed_global_rngs(0):
         other_model, _ = _take_steps(stepper, net, step_size, is_packed=True)
@@ -128,16 +142,28 @@ def _try_optimiser(workload: Workload, net: TorchBackend, step_size: int) -> Tra
         problem = "two new optimisers take different steps on the same gradients, so the workers would share a state"
         raise OptimiserError(f"{problem}; keep it in self.state, rather than in the class, the model or a global")
 
-    size = len(state)
+    size = len(optimisers.pack())
     traits = replace(
         workload.traits,
         state_size=size + max(size // 2, len(net.initial)) + SPARE_VALUES,
         has_scheduler=bool(configuration.schedulers),
         is_random=is_random,
+        is_stateless=size < len(net.initial) and not any(map(_has_state, optimisers.items)),
         summary=_summarise(configuration, workload.traits),
     )
     lr = stepper.schedule.lr if workload.optimiser == OWN_OPTIMISER else 0.0
     return TrainingReport(lr=lr, traits=traits)
+
+
+def _has_state(optimiser: object) -> bool:
+    """Return whether `state` has an entry. A wrapper may lack that attribute, and keep its state elsewhere."""
+    return any(getattr(optimiser, "state", {}).values())
+
+
+def _list_rates(configuration: Configuration) -> list[object]:
+    """Return the nominal rates, and the peaks of `CyclicLR`, which it does not store in the groups."""
+    peaks = [getattr(config.scheduler, "max_lrs", None) for config in configuration.schedulers]
+    return [*list_nominal_rates(configuration), *peaks]
 
 
 def _check_configuration(configuration: Configuration, net: TorchBackend) -> None:
@@ -174,8 +200,8 @@ def _refuse_closure(name: str) -> OptimiserError:
     return OptimiserError(f"{problem}; use an optimiser that takes one gradient per step")
 
 
-def _take_steps(stepper: Stepper, net: TorchBackend, step_size: int, *, is_packed: bool) -> tuple[Vector, Vector]:
-    """Return the model and the state after steps on random gradients, optionally with the state packed in between."""
+def _take_steps(stepper: Stepper, net: TorchBackend, step_size: int, *, is_packed: bool) -> tuple[Vector, Optimisers]:
+    """Return the model and the optimisers after steps on random gradients, optionally packed in between."""
     rng = np.random.default_rng(0)
     model = net.initial.copy()
     state: State = model[:0]
@@ -188,13 +214,8 @@ def _take_steps(stepper: Stepper, net: TorchBackend, step_size: int, *, is_packe
             if "closure" in str(error.__cause__).lower():
                 raise _refuse_closure(type(stepper.configuration.optimisers[0]).__name__) from None
             raise
-        rates = [group["lr"] for group in list_groups(optimisers.items)]
-        stepper.schedule.apply(list_groups(optimisers.items), step, lr)
-        if rates != [group["lr"] for group in list_groups(optimisers.items)]:
-            problem = 'the optimiser changes its groups\' "lr", which every step sets anew'
-            raise OptimiserError(f'{problem}; keep its own factor under another key, and multiply "lr" by it')
         state = optimisers.pack() if is_packed else optimisers
-    return model, optimisers.pack()
+    return model, optimisers
 
 
 def _summarise(configuration: Configuration, traits: TrainingTraits) -> str:

@@ -231,8 +231,15 @@ def test_summarises_once_per_configuration_and_target(sweep_dir: Path, monkeypat
     for name in (functions := ("summarise", "milestones")):
         count(name)
     monkeypatch.setattr("testbed.runner.reporting.report_files.save_figure", lambda *_: [])
-    for module in ("comparison", "energy", "paper.render"):  # drawing the pixels takes most of the time
+    for module in ("comparison", "energy"):  # drawing the pixels takes most of the time
         monkeypatch.setattr(f"testbed.analysis.figures.{module}.save_figure", lambda *_: [])
+
+    def save_caption(figure, directory, stem):
+        directory.mkdir(parents=True, exist_ok=True)
+        (directory / f"{stem}.txt").write_text("caption")
+        return []
+
+    monkeypatch.setattr("testbed.analysis.figures.paper.render.save_figure", save_caption)
     monkeypatch.setattr("testbed.analysis.figures.paper.render.finalise_layout", lambda _: None)
     monkeypatch.setattr("testbed.analysis.figures.paper.render.WIDTHS", {"": 7.0})
     single = compare_directory(sweep_dir / "case=a")

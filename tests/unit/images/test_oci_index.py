@@ -59,6 +59,7 @@ def test_first_matching_entry_is_used(layout, nested):
         layout.add_blob(b"<notes/>", "application/xml"),
         layout.add_blob(signature, TYPE + "manifest.v1+json"),
         layout.add_image("arm", architecture="arm64"),
+        layout.add_image("v4", variant="v4"),
         layout.add_image("first"),
         layout.add_image("first", compress=bytes),
         layout.add_image("v3", variant="v3"),

@@ -94,6 +94,28 @@ def by_epoch(model, lr):
     scheduler = lr_scheduler.StepLR(optimiser, 1, 0.5)
     return {"optimizer": optimiser, "lr_scheduler": {"scheduler": scheduler, "interval": "epoch", "frequency": 2}}
 
+def cyclic(model, lr):
+    optimiser = torch.optim.SGD(model.parameters(), lr)
+    return optimiser, lr_scheduler.CyclicLR(optimiser, 1e-4, lr, step_size_up=10)
+
+class Decay(lr_scheduler.LRScheduler):
+    def get_lr(self):
+        if self.last_epoch:
+            self.optimizer.param_groups[0]["weight_decay"] = 0.5
+        return self.base_lrs
+
+def decay_later(model, lr):
+    optimiser = torch.optim.SGD(model.parameters(), lr, weight_decay=0)
+    return optimiser, Decay(optimiser)
+
+class DecaysLater(torch.optim.SGD):
+    steps = 0
+    def step(self):
+        super().step()
+        self.steps += 1
+        if self.steps == 5:
+            self.param_groups[0]["lr"] /= 2
+
 def linear(model, lr):
     optimiser = torch.optim.SGD(model.parameters(), lr)
     return optimiser, lr_scheduler.LambdaLR(optimiser, lambda step: 1 - step / 50_000)
@@ -174,6 +196,31 @@ def test_schedulers_have_no_last_step(project):
     )
     one_cycle = make_objective(project, **DIGITS, optimizer="./user.py:one_cycle")
     assert one_cycle.get_scheduler_factor(500) == pytest.approx(1 / 25 / 10_000)
+
+
+def test_cyclic_rate_peaks_at_lr(project):
+    objective = make_objective(project, **DIGITS, optimizer="./user.py:cyclic")
+    groups = [{}]
+    objective.stepper.schedule.apply(groups, 10, objective.workload.lr * objective.get_scheduler_factor(10))
+    assert groups[0]["lr"] == pytest.approx(objective.workload.lr)
+
+
+def test_scheduler_can_change_a_setting_that_starts_as_an_integer(project):
+    groups = [{}]
+    make_objective(project, **DIGITS, optimizer="./user.py:decay_later").stepper.schedule.apply(groups, 1, 0.01)
+    assert groups[0]["weight_decay"] == 0.5
+
+
+def test_late_change_of_the_rate_is_an_error(project):
+    objective = make_objective(project, **DIGITS, optimizer="./user.py:DecaysLater")
+    with pytest.raises(UserCodeError, match="changes its groups'"):
+        objective.train(objective.initial, 0, 0, 6, optimiser=make_optimiser(objective.workload, objective.tensors))
+
+
+@pytest.mark.parametrize("name", ["./user.py:Sign", "./user.py:Lookahead", "adafactor"])
+def test_only_an_optimiser_without_state_is_stateless(project, name):
+    workload = read_project(project, DIGITS | {"optimizer": name}).runs[0].workload
+    assert workload.traits.is_stateless == name.endswith("Sign")
 
 
 def test_an_epoch_is_the_work_of_all_workers(project):

@@ -180,6 +180,10 @@ def test_control_needs_an_average_only_if_its_own_models_take_longer(tmp_path: P
     for own_time, verdict in verdicts.items():
         scores = {WORKERS: ScoreOutcome(own_time, final=0.9)}
         assert judge_control(replace(control, scores=scores)) == verdict
+    # The workers' own models were not evaluated between 5 s and 60 s.
+    for last_miss, verdict in ((5.0, Verdict.NO_COMMUNICATION), (20.0, Verdict.ONE_AVERAGE)):
+        scores = {WORKERS: ScoreOutcome(60.0, final=0.9, last_miss=last_miss)}
+        assert judge_control(replace(control, scores=scores)) == verdict
 
 
 def test_algorithms_that_miss_the_target_rank_by_their_final_score(tmp_path: Path) -> None:

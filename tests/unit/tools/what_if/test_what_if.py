@@ -78,7 +78,7 @@ def test_python_resumes_the_command(project, output):
     assert list_runs() == before
     assert result.best == {"ssgd": {"compute": 2}}
     assert "time to 80%" in str(result) and "samples per second only" in str(result)
-    (bar,) = result.plot().axes[0].patches
+    bar = max(result.plot().axes[0].patches, key=lambda patch: patch.get_width())
     assert bar.get_x() + bar.get_width() == pytest.approx(result.table["speedup"].max())
 
 

@@ -82,6 +82,14 @@ class Freezes(Base):
         if self.current_epoch == 30:
             self.net[0].requires_grad_(False)
 
+class Thaws(Base):
+    def __init__(self):
+        super().__init__()
+        next(self.parameters()).requires_grad_(False)
+    def training_step(self, batch, batch_idx):
+        next(self.parameters()).requires_grad_(self.current_epoch > 0)
+        return super().training_step(batch, batch_idx)
+
 class Anneals(Base):
     def on_train_epoch_end(self):
         self.weight *= 0.9
@@ -155,6 +163,7 @@ def test_hooks_that_only_log_cause_no_warning(project):
     [
         ("Manual", "automatic_optimization"),
         ("Freezes", "on_train_epoch_start"),
+        ("Thaws", "requires_grad"),
         ("Anneals", "on_train_epoch_end"),
         ("Clamps", "on_train_batch_end"),
         ("Clips", "on_after_backward"),
