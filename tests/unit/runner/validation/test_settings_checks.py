@@ -92,14 +92,15 @@ def test_report_of_a_file_updates_the_stored_caveats(tmp_path):
 
 
 def test_caveat_belongs_to_the_configuration_that_causes_it(tmp_path):
-    file = write(tmp_path, algorithms=["dgc"], matrix={"workload.momentum": [0, 0.9]})
+    file = write(tmp_path, algorithms=[{"dgc": {"lr": 0.1}}], matrix={"workload.momentum": [0, 0.9]})
     plain, with_momentum = find_settings_caveats(read_experiment(file)).values()
     assert plain == []
     assert [(caveat.kind, caveat.subject) for caveat in with_momentum] == [("options", ("dgc",))]
 
 
 def test_selection_changes_no_stored_caveat(tmp_path):
-    file = write(tmp_path, algorithms=["fedavg", "dgc"], workload={"momentum": 0.9}, compute={"compression": "1 MB/s"})
+    algorithms = ["fedavg", {"dgc": {"lr": 0.1}}]
+    file = write(tmp_path, algorithms=algorithms, workload={"momentum": 0.9}, compute={"compression": "1 MB/s"})
     findings = find_settings_caveats(read_experiment(file, only=["fedavg"]))
     assert [caveat.subject for caveat in findings["x"]] == [("dgc",)]
 
