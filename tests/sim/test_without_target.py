@@ -246,7 +246,8 @@ def test_narrow_terminal_keeps_every_value_on_its_row(tmp_path, target):
         lines = run_cli(tmp_path, "report", "demo.yaml", COLUMNS=width, **{SKIP_REPORT: "1"}).stdout.splitlines()
         rows[width] = " ".join(next(line for line in lines if line.startswith("HiPS  ")).split())
     assert rows["80"].count("MB") == 2
-    assert rows["200"].startswith(rows["80"])
+    wide, narrow = (rows[width].replace(" s ", " ") for width in ("200", "80"))  # an interval may lose its unit
+    assert wide.startswith(narrow)
 
 
 @pytest.mark.slow

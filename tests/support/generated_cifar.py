@@ -1,5 +1,6 @@
 """Random images in CIFAR-10's binary format."""
 
+import hashlib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -7,7 +8,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from testbed.workload.datasets.cifar import CIFAR10
+from testbed.workload.datasets.cifar import CIFAR10, MD5
 
 IMAGES = np.random.default_rng(0).integers(1, 256, (6, 10, 3, 32, 32), np.uint8)
 """Ten images for each of the five training files and for the test file."""
@@ -21,5 +22,7 @@ def install_generated_cifar(directory: Path) -> Iterator[None]:
         np.column_stack([np.arange(10, dtype=np.uint8), images.reshape(10, -1)]).tofile(directory / f"{name}.bin")
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_CACHE_HOME", str(directory / "cache"))
+        for file in directory.glob("*.bin"):
+            patch.setitem(MD5, file.name, hashlib.md5(file.read_bytes()).hexdigest())
         CIFAR10.install(50, directory)
         yield

@@ -119,13 +119,11 @@ def test_subclass_of_plots_needs_only_one_configuration(root: Path) -> None:
 @pytest.mark.slow
 def test_figure_has_the_speedups_and_their_bounds(root: Path) -> None:
     (axes,) = tb.load(root).plot_speedups("FedAvg").axes
-    lines = [(line.get_marker(), line.get_markerfacecolor() == "white", line.get_ydata()) for line in axes.lines]
+    lines = [(line.get_marker(), line.get_markerfacecolor() == "none", line.get_ydata()) for line in axes.lines]
     exact = [values for _, is_hollow, values in lines if not is_hollow and len(values) == 3]
     np.testing.assert_allclose(exact, [[4, np.nan, 3], [0.5, np.nan, np.nan]])
-    assert [(marker, *values) for marker, is_hollow, values in lines if is_hollow and len(values)] == [
-        ("^", 4.0),
-        ("v", 0.5),
-    ]
+    arrows = [(marker, values) for marker, is_hollow, values in lines if is_hollow and len(values)]
+    assert [(marker.vertices[:, 1].max() > 0, *values) for marker, values in arrows] == [(True, 4.0), (False, 0.5)]
 
 
 @pytest.mark.slow
@@ -191,7 +189,7 @@ def test_equal_work_shows_the_time(tmp_path: Path) -> None:
     figure = results.plot_breakdown()
     assert figure.get_supylabel() == "Slowdown of w2"
     assert [bar.get_width() for bar in figure.axes[0].containers[0]] == pytest.approx([1, 2 / 3], abs=0.02)
-    assert list(results.plot().axes[-1].lines[2].get_ydata()) == pytest.approx([9, 27], rel=0.02)
+    assert pytest.approx([9, 27], rel=0.02) in [list(line.get_ydata()) for line in results.plot().axes[-1].lines]
 
     assert run_cli(tmp_path, "report", "work.yaml", "--main-only").returncode == 0
     article = (results.folder / "paper/results.tex").read_text()

@@ -60,8 +60,8 @@ def predict(file):
             {"unsupported", "unused", "simulation", "loss"},
         ),
         (
-            {"algorithms": ["dgc"], "workload": {"momentum": 0.9}, "horizon": {"target": "1%"}},
-            {"options", "target"},
+            {"algorithms": [{"dgc": {"lr": 0.1}}], "workload": {"momentum": 0.9}, "horizon": {"target": "1%"}},
+            {"target"},
         ),
     ],
 )
