@@ -86,7 +86,7 @@ class Stepper:
             for optimiser in optimisers.items:
                 optimiser.step()
         if rates != [group["lr"] for group in groups]:
-            problem = 'the optimiser changes its groups\' "lr", which every step sets anew'
+            problem = 'the optimiser changes its groups\' "lr", which the testbed overwrites before each step'
             raise OptimiserError(f'{problem}; keep its own factor under another key, and multiply "lr" by it')
         self._net.store_parameters(model)
         return optimisers
