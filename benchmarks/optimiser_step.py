@@ -1,8 +1,8 @@
 """Compare the CPU time of a training step on each engine with that of a plain PyTorch loop.
 
-    python benchmarks/optimiser_step.py [--engines sim virtual] [--algorithms nbsync ...] [--width 32] [--steps 500]
+    python benchmarks/optimiser_step.py [--engines sim virtual] [--algorithms nbsync ...] [--width 32] [--blocks 1]
 
-The model is a transformer block, trained with Muon, AdamW and a scheduler. A run's time is that of its compute process
+The model is a transformer, trained with Muon, AdamW and a scheduler. A run's time is that of its compute process
 and its guest, between two steps in mid run. The plain loop takes turns of ten steps with it, so that other load
 affects both alike. Choose algorithms that take one optimiser step per gradient, as that loop does.
 """
@@ -25,29 +25,36 @@ import torch
 from torch import nn
 from torch.nn import functional as F
 
-WIDTH, STEPS, WARM_UP, TURN = {width}, {steps}, 50, 10
+WIDTH, BLOCKS, STEPS, WARM_UP, TURN = {width}, {blocks}, {steps}, 50, 10
 
 def load():
     tokens = torch.randint(128, (1008, 33), generator=torch.Generator().manual_seed(0))
     parts = tokens[8:], tokens[:8]
     return tuple(torch.utils.data.TensorDataset(part[:, :-1], part[:, 1:]) for part in parts)
 
+class Block(nn.Module):
+    def __init__(self):
+        super().__init__()
+        self.norms = nn.ModuleList(nn.LayerNorm(WIDTH) for _ in range(2))
+        self.qkv, self.proj = nn.Linear(WIDTH, 3 * WIDTH), nn.Linear(WIDTH, WIDTH)
+        self.mlp = nn.Sequential(nn.Linear(WIDTH, 4 * WIDTH), nn.GELU(), nn.Linear(4 * WIDTH, WIDTH))
+
+    def forward(self, x):
+        x = x + self.proj(F.scaled_dot_product_attention(*self.qkv(self.norms[0](x)).chunk(3, -1), is_causal=True))
+        return x + self.mlp(self.norms[1](x))
+
 class Transformer(nn.Module):
     def __init__(self):
         super().__init__()
         self.embedding, self.position = nn.Embedding(128, WIDTH), nn.Embedding(32, WIDTH)
-        self.norms = nn.ModuleList(nn.LayerNorm(WIDTH) for _ in range(3))
-        self.qkv, self.proj = nn.Linear(WIDTH, 3 * WIDTH), nn.Linear(WIDTH, WIDTH)
-        self.mlp = nn.Sequential(nn.Linear(WIDTH, 4 * WIDTH), nn.GELU(), nn.Linear(4 * WIDTH, WIDTH))
-        self.head = nn.Linear(WIDTH, 128)
+        self.blocks = nn.Sequential(*(Block() for _ in range(BLOCKS)))
+        self.norm, self.head = nn.LayerNorm(WIDTH), nn.Linear(WIDTH, 128)
 
     def forward(self, tokens):
-        x = self.embedding(tokens) + self.position.weight
-        x = x + self.proj(F.scaled_dot_product_attention(*self.qkv(self.norms[0](x)).chunk(3, -1), is_causal=True))
-        return self.head(self.norms[2](x + self.mlp(self.norms[1](x))))
+        return self.head(self.norm(self.blocks(self.embedding(tokens) + self.position.weight)))
 
 def optimisers(model, lr):
-    hidden = [layer.weight for layer in (model.qkv, model.proj, model.mlp[0], model.mlp[2])]
+    hidden = [p for p in model.blocks.parameters() if p.ndim == 2]
     others = [p for p in model.parameters() if not any(p is matrix for matrix in hidden)]
     items = [torch.optim.Muon(hidden, lr), torch.optim.AdamW(others, lr)]
     return items, [torch.optim.lr_scheduler.CosineAnnealingLR(item, 10 * STEPS) for item in items]
@@ -121,10 +128,11 @@ def main() -> None:
     parser.add_argument("--engines", nargs="+", default=["sim", "virtual"])
     parser.add_argument("--algorithms", nargs="+", default=["nbsync", "diloco", "fedavg"])
     parser.add_argument("--width", type=int, default=32)
+    parser.add_argument("--blocks", type=int, default=1)
     parser.add_argument("--steps", type=int, default=500)
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory() as directory:
-        (Path(directory) / "task.py").write_text(CODE.format(width=arguments.width, steps=arguments.steps))
+        (Path(directory) / "task.py").write_text(CODE.format(**vars(arguments)))
         for engine in arguments.engines:
             measure(Path(directory), engine, arguments.algorithms, arguments.steps)
 

@@ -36,4 +36,7 @@ def make_seed_sequence(seed: int, stream: RngStream, *indices: int) -> np.random
     """Create the seed of that generator. Spawn keys avoid the collisions of seed arithmetic."""
     import numpy as np
 
+    words = (seed, 0, 0, 0, stream, *indices)
+    if min(words) >= 0 and max(words) < 2**32:  # NumPy takes most of its time to assemble these words
+        return np.random.SeedSequence(np.array(words, np.uint32))
     return np.random.SeedSequence(seed, spawn_key=(int(stream), *indices))

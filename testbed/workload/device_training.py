@@ -1,8 +1,6 @@
-"""Local steps that keep the model and the optimiser's state on a GPU.
+"""Local steps that `torch.optim` takes on the module's own parameters.
 
-The model and each vector of the state cross to the device once and return once, however many steps there are.
-`torch.optim` updates a copy of the parameters, which is loaded before each step. As on the CPU, it therefore does not
-matter if the forward pass modifies or moves the module's own parameters.
+On a GPU, the model and each vector of the state cross to the device once and return once, however many steps there are.
 """
 
 from __future__ import annotations
@@ -21,16 +19,16 @@ from testbed.workload.torch_optim.stepper import Stepper
 
 
 class DeviceTraining(ABC):
-    """Copy of a model on the device."""
+    """A model on the device."""
 
     def __init__(self, net: TorchBackend, model: Vector) -> None:
         self._net = net
-        self._model = torch.from_numpy(model.copy()).to(net.device)  # the caller's array may be read-only or strided
+        self._model = net.borrow_parameters(model)
         self._gradients: list[torch.Tensor | None] = []
 
     def compute_gradient(self, inputs: Any, labels: Any) -> float:
         """Compute the gradient of a batch for the next `step`, and return the loss."""
-        self._gradients, loss = self._net.compute_device_gradient(self._model, inputs, labels)
+        self._gradients, loss = self._net.compute_tensor_gradients(inputs, labels)
         return loss
 
     @abstractmethod
@@ -39,7 +37,7 @@ class DeviceTraining(ABC):
 
     def finish(self) -> Vector:
         """Update the state of the original optimiser, and return the model."""
-        return self._model.cpu().numpy()
+        return self._model.clone().cpu().numpy()
 
 
 class TorchTraining(DeviceTraining):
@@ -52,14 +50,12 @@ class TorchTraining(DeviceTraining):
 
     def step(self, lr: float, samples: int) -> None:
         optimiser = self._optimiser
-        # The backend reuses its buffer, whereas an optimiser may keep a gradient.
-        gradients = [None if gradient is None else gradient.clone() for gradient in self._gradients]
-        used = [gradient for gradient in gradients if gradient is not None]
-        if optimiser.max_norm is not None and used:
+        gradients = self._gradients
+        if optimiser.max_norm is not None and (used := [gradient for gradient in gradients if gradient is not None]):
             norm = torch.linalg.vector_norm(torch.stack([torch.linalg.vector_norm(gradient) for gradient in used]))
             factor = (optimiser.max_norm / norm).clamp(max=1)
-            for gradient in used:
-                gradient.mul_(factor)
+            # Two gradients may share their memory.
+            gradients = [None if gradient is None else gradient * factor for gradient in gradients]
         optimiser.state = self._stepper.step(optimiser.state, self._model, gradients, lr, samples)
         optimiser.steps += 1
 
@@ -87,7 +83,8 @@ class BuiltInTraining(DeviceTraining):
     def step(self, lr: float, samples: int) -> None:
         self._torch_optimiser.param_groups[0]["lr"] = float(lr)
         for parameter, gradient in zip(self._parameters, self._gradients, strict=True):
-            parameter.grad = gradient
+            is_zero = gradient is None and not self._net.marks_used  # as in `compute_gradient`
+            parameter.grad = torch.zeros_like(parameter) if is_zero else gradient
         self._torch_optimiser.step()
         self._steps += 1
         if len(self._skips):

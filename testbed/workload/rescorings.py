@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-SCORING_REVISION = 5
+SCORING_REVISION = 6
 """1 (stored as true) checked the meaning of a model's outputs, 2 also observed the arguments of its loss, 3 omitted
-what only training does, 4 allows for collate functions that reorder or mix samples, and 5 gives a Lightning module its
-batch-transfer hooks and a trainer."""
+what only training does, 4 allows for collate functions that reorder or mix samples, 5 gives a Lightning module its
+batch-transfer hooks and a trainer, and 6 keeps what local steps write to the parameters."""
 
 
 class Rescoring(StrEnum):
@@ -27,9 +27,12 @@ class Rescoring(StrEnum):
     BATCH_ORDER = "did not notice that the collate function reorders or mixes samples"
     BATCH_HOOKS = "did not call the module's batch-transfer hooks"
     TRAINER = "gave the module no trainer, global_step or batch_idx"
+    WRITES = "discarded what the forward pass writes to the parameters"
 
     def affects(self, revision: int) -> bool:
         """Return whether a revision had this fault."""
+        if self is Rescoring.WRITES:
+            return revision <= 5
         if self in (Rescoring.BATCH_HOOKS, Rescoring.TRAINER):
             return revision <= 4
         if self is Rescoring.BATCH_ORDER:

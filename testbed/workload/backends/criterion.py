@@ -321,8 +321,9 @@ class Criterion:
         if self._loss and not takes_any_loss and (self._loss == "cross_entropy") != is_multi_class:
             shapes = f"outputs of shape {tuple(logits.shape)} and {target.dtype} targets of shape {tuple(target.shape)}"
             raise LossError(f"{self._loss} does not apply to {shapes}; omit the key or use a custom function")
-        if is_multi_class:
-            size, labels = prediction.logits.shape[-1], prediction.target[prediction.valid]
+        size = prediction.logits.shape[-1] if is_multi_class else 0
+        if is_multi_class and not _is_within(prediction.target, size):
+            labels = prediction.target[prediction.valid]
             if len(invalid := labels[(labels < 0) | (labels >= size)]):
                 hint = f'add outputs, or set "ignore_index: {int(invalid[0])}"'
                 raise OutputError(f"returns logits for {size} classes, but a label is {int(invalid[0])}; {hint}")
@@ -413,3 +414,11 @@ def _format_mismatch(info: DatasetInfo, logits: torch.Tensor, target: torch.Tens
     if info.has_sample_classes and info.task == "regression" and logits.shape[-1:] == (info.num_classes,):
         hint = ' (the labels were read as classes: omit "task", or for a table, move it into "data")'
     return f"returns shape {tuple(logits.shape)} for {size} samples; expected {expected}{hint}"
+
+
+def _is_within(labels: torch.Tensor, size: int) -> bool:
+    """Return whether all labels, including ignored ones, are in [0, size). This is faster than selecting them."""
+    if not labels.numel():
+        return True
+    low, high = labels.aminmax()
+    return low.item() >= 0 and high.item() < size

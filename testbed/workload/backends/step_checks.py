@@ -191,20 +191,31 @@ def _has_other_loss(step: InferredStep, result: StepResult) -> bool:
     return True
 
 
-def iter_state_warnings(step: Step, sample: Batch) -> Iterator[str]:
-    """Yield warnings about state that is not kept or shared as in PyTorch. The model is unusable afterwards."""
+def list_written_parameters(step: Step, sample: Batch) -> dict[str, bool]:
+    """Return the parameters that a step changes, and whether each is trainable. The model is unusable afterwards."""
     net = step.module
-    if any(isinstance(layer, nn.SyncBatchNorm) and layer.training for layer in net.modules()):
-        problem = "SyncBatchNorm is not synchronised, so each worker uses the statistics of its own batch"
-        yield f"{problem}; use GroupNorm if the workers' data differ"
     with perturb_parameters(net), suppress(UserCodeError):  # a constraint may not bind on the initial values
         before = {name: _summarise(parameter) for name, parameter in net.named_parameters()}
         step.run_copy(sample)
-        after = dict(net.named_parameters())
-        changed = [name for name in before if name in after and not torch.equal(_summarise(after[name]), before[name])]
-        if changed:
-            problem = f'changes that the forward pass makes to parameters, such as "{changed[0]}", are not sent'
-            yield f"{problem} or saved; for a constraint, use torch.nn.utils.parametrize"
+        return {
+            name: parameter.requires_grad
+            for name, parameter in net.named_parameters()
+            if name in before and not torch.equal(_summarise(parameter), before[name])
+        }
+    return {}
+
+
+def iter_state_warnings(net: nn.Module, written: dict[str, bool]) -> Iterator[str]:
+    """Yield warnings about state that is not kept or shared as in PyTorch. See `list_written_parameters`."""
+    if any(isinstance(layer, nn.SyncBatchNorm) and layer.training for layer in net.modules()):
+        problem = "SyncBatchNorm is not synchronised, so each worker uses the statistics of its own batch"
+        yield f"{problem}; use GroupNorm if the workers' data differ"
+    for name, is_trainable in list(written.items())[:1]:
+        effect = "are not sent or saved"
+        if is_trainable:
+            effect = "last in local steps, but not in algorithms that work with gradients, such as SSGD"
+        problem = f'changes that the forward pass makes to parameters, such as "{name}", {effect}'
+        yield f"{problem}; for a constraint, use torch.nn.utils.parametrize"
 
 
 def _summarise(parameter: nn.Parameter) -> torch.Tensor:

@@ -60,6 +60,8 @@ class Packer:
         self.indices = {id(item): index for index, item in enumerate(self.shared)}
         self.packages: set[str] = set()
         """The packages whose classes a state may contain."""
+        self._views: dict[int, tuple[bytes, Sequence[Optimizer]]] = {}
+        """By address, the pickle and the optimisers whose tensors all lie in the memory that they were packed into."""
         _Pickler(io.BytesIO(), self, on_code=self._share).dump(example)
         optimisers = (item for item in self.shared if isinstance(item, type) and issubclass(item, Optimizer))
         self.packages = {cls.__module__.partition(".")[0] for cls in optimisers} - {"torch"}
@@ -80,8 +82,8 @@ class Packer:
             pickler.dump(optimisers)
         except (pickle.PicklingError, TypeError) as error:
             raise UserCodeError(f"the optimiser's state cannot be stored ({error}); keep it in tensors") from error
-        data = file.getvalue()
-        data += _TRAILER.pack(zlib.crc32(data), len(data))
+        pickled = file.getvalue()
+        data = pickled + _TRAILER.pack(zlib.crc32(pickled), len(pickled))
         size = pickler.size + len(data)
         if memory is None:
             memory = np.zeros(size, np.float32)
@@ -98,6 +100,8 @@ class Packer:
         for (start, _), source in zip(moved, sources, strict=True):
             _view(memory, start, source.dtype, source.shape).copy_(source.detach())
         memory[pickler.size : size] = np.frombuffer(data, np.uint8)
+        if pickler.tensors and not moved:
+            self._views[address] = pickled, optimisers
         return memory[:size]
 
     def unpack(self, vector: Vector) -> list[Optimizer]:
@@ -111,6 +115,9 @@ class Packer:
         if not data or zlib.crc32(data) != checksum:
             problem = "the state of a PyTorch optimiser was altered"
             raise UserCodeError(f"{problem}; pass set_state a result of get_state, or a mean of those at one step")
+        pickled, views = self._views.pop(vector.ctypes.data, (b"", ()))
+        if data == pickled:  # their tensors also show the steps of other processes
+            return list(views)
         optimisers: list[Optimizer] = _Unpickler(io.BytesIO(data), self, vector).load()
         return optimisers
 

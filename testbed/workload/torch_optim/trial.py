@@ -21,6 +21,7 @@ from testbed.usercode.loader import observe
 from testbed.workload.backends.cross_entropy import run_eagerly
 from testbed.workload.backends.lightning import LightningStep, SkippedBatch
 from testbed.workload.backends.lightning_trainer import LENGTH_ATTRIBUTES, Configuration, OptimiserError
+from testbed.workload.backends.observation import preserve_parameters
 from testbed.workload.backends.pytorch import TorchBackend
 from testbed.workload.batch_reader import BatchReader
 from testbed.workload.datasets.registry import load_dataset
@@ -59,6 +60,7 @@ def try_training(workload: Workload, num_workers: int, device: str) -> TrainingR
             if isinstance(net.step, LightningStep):
                 if workload.optimiser == OWN_OPTIMISER:
                     _check_step_leaves_optimiser(net, net.step)
+                _check_loss_ignores_rate(net, net.step)
                 _check_step_freezes_nothing(net, net.step)
                 if has_hooks(net.module):  # they may save the untrained model over the user's files
                     report = replace(report, warnings=call_confined(_try_hooks, workload, num_workers, device))
@@ -96,6 +98,24 @@ def _check_step_leaves_optimiser(net: TorchBackend, step: LightningStep) -> None
         if before != [{**group, "params": None} for group in groups]:
             problem = "training_step changes the settings of self.optimizers(), which the algorithm owns"
             raise HookError(f"{step.name}: {problem}; return a scheduler from configure_optimizers instead")
+
+
+def _check_loss_ignores_rate(net: TorchBackend, step: LightningStep) -> None:
+    """Refuse a loss that depends on the rate of optimisers that do not train."""
+    if "optimizers" not in step.trainer.reads:
+        return
+    losses = []
+    for factor in (1.0, 1.0, 1000.0):
+        for group in list_groups(step.trainer.optimizers):
+            group["lr"] *= factor
+        for config in step.trainer.lr_scheduler_configs:
+            config.scheduler._last_lr = [group["lr"] for group in config.scheduler.optimizer.param_groups]
+        with suppress(SkippedBatch), seed_global_rngs(0), preserve_parameters(net.module):
+            losses.append(step.compute_loss(step.run_copy(net.sample)).item())
+    vars(step.trainer).pop("configuration")
+    if len(losses) == 3 and losses[0] == losses[1] != losses[2]:
+        problem = "the loss depends on the rate of self.optimizers(), which does not follow the algorithm's"
+        raise HookError(f"{step.name}: {problem}; compute that factor from self.global_step instead")
 
 
 def _check_step_freezes_nothing(net: TorchBackend, step: LightningStep) -> None:

@@ -1,17 +1,22 @@
 """Tests that a job of several steps, which takes shortcuts, equals its gradients and updates taken one at a time."""
 
 import random
+import runpy
+from functools import partial
 
 import numpy as np
 import pytest
 import torch
 
 from testbed.spec.run import Workload
+from testbed.spec.training import TrainingTraits
 from testbed.workload.backends.criterion import Criterion, OutputError
+from testbed.workload.checks import list_rescorings
 from testbed.workload.datasets.registry import get_dataset_info
 from testbed.workload.objective import Objective
 from testbed.workload.optimiser import Optimiser
 from testbed.workload.seeding import describe_global_rngs, get_step_seed
+from testbed.workload.torch_optim.handle import make_optimiser
 from testbed.workload.training import NonFiniteError
 
 pytestmark = pytest.mark.slow
@@ -102,8 +107,7 @@ def make_objective(tmp_path, model, data="digits", **settings):
         (":normalised", {"clip": 0.1, "flip_labels": 1}),
         (":normalised", {"optimiser": "adam", "ignore_index": 3}),
         ("cnn", {}),
-        *((f":{name}", {}) for name in ("Linear", "Clipped", "ClippedWithoutGrad", "Binary", "ScaledInNumpy")),
-        (":ClippedLater", {}),
+        (":Linear", {}),
         (":SharedGradient", {}),
     ],
 )
@@ -125,8 +129,36 @@ def test_job_equals_single_steps(tmp_path, monkeypatch, model, settings):
     assert describe_global_rngs() == rngs
 
 
+@pytest.mark.parametrize("model", ["Clipped", "ClippedWithoutGrad", "ClippedLater", "Binary", "ScaledInNumpy"])
+@pytest.mark.parametrize(
+    ("settings", "make_reference"),
+    [
+        ({}, partial(torch.optim.SGD, lr=0.3)),
+        ({"momentum": 0.9, "weight_decay": 0.1}, partial(torch.optim.SGD, lr=0.3, momentum=0.9, weight_decay=0.1)),
+        ({"optimiser": "adadelta"}, partial(torch.optim.Adadelta, lr=0.3)),
+        ({"optimiser": "adadelta", "clip": 1e6}, partial(torch.optim.Adadelta, lr=0.3)),
+    ],
+)
+def test_job_keeps_what_the_model_writes_to_its_parameters(tmp_path, model, settings, make_reference):
+    objective = make_objective(tmp_path, f":{model}", **settings)
+    net = runpy.run_path(str(tmp_path / "own.py"))[model]()
+    torch.nn.utils.vector_to_parameters(torch.tensor(objective.initial), net.parameters())
+    optimiser = make_reference(net.parameters())
+    for step in range(12):
+        inputs, labels = objective.reader.read_train(objective._batches[1].take(8 * step, 8))
+        optimiser.zero_grad()
+        torch.nn.functional.cross_entropy(net(torch.tensor(inputs)), torch.tensor(labels).long()).backward()
+        optimiser.step()
+
+    start = objective.initial.copy()
+    start.flags.writeable = False
+    trained, _ = objective.train(start, 1, 0, 12)
+    expected = torch.nn.utils.parameters_to_vector(net.parameters()).detach().numpy()
+    np.testing.assert_allclose(trained, expected, atol=1e-5)
+
+
 def test_seed_of_a_step_is_the_first_draw_of_its_stream():
-    for seed, rank, offset in ((0, 0, 0), (1, 999, 70), (2**40, 3, 2**33)):
+    for seed, rank, offset in ((0, 0, 0), (1, 999, 70), (2**32 - 1, 0, 2**32 - 1), (1, 3, 2**32), (2**40, 3, 2**33)):
         rng = np.random.default_rng(np.random.SeedSequence(seed, spawn_key=(8, rank, offset)))
         assert get_step_seed(seed, rank, offset) == rng.integers(2**32)
 
@@ -157,3 +189,22 @@ def test_labels_are_checked_after_the_first_batch():
     for label in (10, -100):
         with pytest.raises(OutputError, match=f"a label is {label}"):
             criterion(logits, torch.tensor([0, label]))
+
+
+def test_processes_may_take_turns_on_a_shared_optimiser_state(tmp_path):
+    traits = TrainingTraits(state_size=30_000)
+    first, second = (make_objective(tmp_path, ":Linear", optimiser="nadam", traits=traits) for _ in range(2))
+    expected, _ = first.train(first.initial, 0, 0, 8)
+    model, memory = first.initial, np.zeros(traits.state_size, np.float32)
+    for step, objective in enumerate([first, first, first, second, first, second, second, first]):
+        optimiser = make_optimiser(objective.workload, objective.tensors, memory, step)
+        model, _ = objective.train(model, 0, 8 * step, 1, optimiser=optimiser)
+        optimiser.store_state()
+    np.testing.assert_array_equal(model, expected)
+
+
+@pytest.mark.parametrize(("model", "was_wrong"), [("ClippedLater", True), ("Linear", False)])
+def test_earlier_runs_of_a_model_that_writes_are_outdated(tmp_path, model, was_wrong):
+    workload = make_objective(tmp_path, f":{model}").workload
+    assert bool(list_rescorings(workload, 5)) == was_wrong
+    assert not list_rescorings(workload, 6)

@@ -112,6 +112,17 @@ class SetsRate(Base):
         self.optimizers().param_groups[0]["lr"] = 1 / (1 + self.global_step)
         return super().training_step(batch, batch_idx)
 
+class ReadsRate(Base):
+    def training_step(self, batch, batch_idx):
+        return self.optimizers().param_groups[0]["lr"] * super().training_step(batch, batch_idx)
+
+class ReadsScheduler(Base):
+    def training_step(self, batch, batch_idx):
+        return self.lr_schedulers().get_last_lr()[0] + super().training_step(batch, batch_idx)
+    def configure_optimizers(self):
+        optimiser = torch.optim.SGD(self.parameters(), 0.1)
+        return [optimiser], [lr_scheduler.StepLR(optimiser, 1)]
+
 class Accumulates(Base):
     def configure_callbacks(self):
         return [pl.callbacks.GradientAccumulationScheduler({2: 4})]
@@ -169,6 +180,8 @@ def test_hooks_that_only_log_cause_no_warning(project):
         ("Clips", "on_after_backward"),
         ("WarmsUp", "optimizer_step"),
         ("SetsRate", "self.optimizers"),
+        ("ReadsRate", "loss depends on the rate"),
+        ("ReadsScheduler", "loss depends on the rate"),
         ("Accumulates", "GradientAccumulationScheduler"),
         ("UsesData", "self.trainer.datamodule"),
     ],
