@@ -27,12 +27,12 @@ import torch
 import yaml
 from torch.utils.data import DataLoader, Dataset
 
-from testbed.atomic_write import write_atomically
+from docs.generators.cifar import CifarStudy, summarise_cifar
 from testbed.errors import UserError
 from testbed.paths import EXPERIMENTS, PROJECT, list_custom_templates
 from testbed.record import load
-from testbed.tools.studies.manual.cifar import CifarStudy, summarise_cifar
-from testbed.workload.backends.malloc_tuning import tune_malloc
+from testbed.system.atomic_write import write_atomically
+from testbed.system.malloc_tuning import tune_malloc
 
 MAX_GAP = 0.015
 """Largest accepted difference between the final accuracies of SSGD and the plain loop."""

@@ -23,8 +23,8 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
-from testbed.atomic_write import write_atomically
 from testbed.paths import get_cache_dir
+from testbed.system.atomic_write import write_atomically
 
 PROGRAMS_DIR = Path(__file__).resolve().parent / "frameworks"
 PAGE = PROGRAMS_DIR.parent / "README.md"

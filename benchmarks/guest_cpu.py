@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from testbed.engines.host.workdirs import WORKDIR_PREFIX, find_temp_root
+from testbed.system.workdirs import WORKDIR_PREFIX, find_temp_root
 
 POLL_INTERVAL = 0.01
 TIMEOUT = 3600.0

@@ -26,12 +26,12 @@ from typing import Any
 
 import pandas as pd
 
-from testbed.engines.host.workdirs import find_temp_root
 from testbed.engines.virtual.sizing import estimate_memory
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import MEAN
 from testbed.runner.loading import read_experiment
 from testbed.spec.run import RunSpec
+from testbed.system.workdirs import find_temp_root
 
 ALGORITHMS = ("nbsync", "netmax", "fedavg", "adpsgd", "ssgd")
 LINK = {"bandwidth": "1 Gbit/s", "rtt": "20 ms"}

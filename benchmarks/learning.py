@@ -17,10 +17,10 @@ from pathlib import Path
 
 import yaml
 
+from docs.generators.learning import LearningCurve, LearningResults, format_frameworks, format_mnist
 from testbed.engines.virtual.kernel.recipe import compute_guest_digest
 from testbed.record.revisions import REVISION_LOG
 from testbed.record.tables import read_rows
-from testbed.tools.studies.manual.learning import LearningCurve, LearningResults, format_frameworks, format_mnist
 
 ROOT = Path(__file__).resolve().parents[1]
 REFERENCE = ROOT / "benchmarks" / "reference"

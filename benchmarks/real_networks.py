@@ -29,6 +29,7 @@ from typing import Any, NamedTuple
 import yaml
 from checkpoint import Checkpoint, make_parser
 
+from docs.generators.real_networks import MeasurementSet, Predictions, format_predictions
 from testbed.engines.preflight import require_kernel
 from testbed.engines.programs.prepare import prepare_programs
 from testbed.engines.programs.supervisor import OutputLine, run_programs
@@ -41,7 +42,6 @@ from testbed.record.tables import read_rows
 from testbed.runner.loading import read_single
 from testbed.runner.programs import read_programs
 from testbed.tools.calibrate.differential_runs import TIMEOUT, run_in_temp_dir
-from testbed.tools.studies.manual.real_networks import MeasurementSet, Predictions, format_predictions
 
 REFERENCE = Path(__file__).resolve().with_name("reference")
 DATA = yaml.safe_load((REFERENCE / "measurements.yaml").read_text())

@@ -15,9 +15,9 @@ from pathlib import Path
 import psutil
 import yaml
 
-from testbed.engines.memory import estimate_sim_process, estimate_sim_run
+from testbed.engines.estimates.memory import estimate_sim_process, estimate_sim_run
 from testbed.engines.sim.engine import SimEngine
-from testbed.engines.sim.forkserver import MP_CONTEXT
+from testbed.engines.sim.startup.forkserver import MP_CONTEXT
 from testbed.record.run_dir import RunDir
 from testbed.runner.loading import read_experiment
 from testbed.spec.run import RunSpec

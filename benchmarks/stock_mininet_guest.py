@@ -20,9 +20,9 @@ from pathlib import Path
 from statistics import fmean
 from typing import Any
 
-from testbed.emulation.build import build_network
-from testbed.emulation.namespaces import connect, use_netns
-from testbed.emulation.shaping import apply_shaping
+from testbed.engines.mininet.build import build_network
+from testbed.engines.mininet.namespaces import connect, use_netns
+from testbed.engines.mininet.shaping import apply_shaping
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import deserialise
 

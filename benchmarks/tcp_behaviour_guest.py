@@ -18,12 +18,12 @@ from pathlib import Path
 from threading import Timer
 from typing import Any
 
-from testbed.emulation.build import build_network, get_address, get_namespace_fd, raise_network_limits
-from testbed.emulation.namespaces import use_netns
-from testbed.emulation.shaping import apply_shaping, change_port
+from testbed.engines.mininet.build import build_network, get_address, get_namespace_fd, raise_network_limits
+from testbed.engines.mininet.namespaces import use_netns
+from testbed.engines.mininet.shaping import apply_shaping, change_port
 from testbed.network.plan import Plan
-from testbed.padding import make_padding
 from testbed.spec.serialisation import deserialise
+from testbed.system.padding import make_padding
 
 Row = dict[str, Any]
 SENDER, RECEIVER, PORT = "server", "w1", 7000

@@ -28,7 +28,7 @@ from testbed.engines.sim.engine import SimEngine
 from testbed.paths import EXPERIMENTS
 from testbed.record import load_results
 from testbed.runner.loading import read_single
-from testbed.runner.staleness import find_pending_runs
+from testbed.runner.reuse.staleness import find_pending_runs
 from testbed.spec.run import AlgorithmConfig, RunSpec
 
 SEEDS, VALIDATION = (1001, 1002), 0.1

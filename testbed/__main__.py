@@ -3,7 +3,7 @@
 import os
 import sys
 
-from testbed.matplotlib_backend import drop_rejected_backend
+from testbed.system.matplotlib_backend import drop_rejected_backend
 
 
 def _is_command() -> bool:

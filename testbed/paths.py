@@ -46,7 +46,7 @@ def strip_installation(command: str) -> str:
 def list_templates() -> dict[str, Path]:
     """Return the experiment files that `testbed new experiment` can copy, by name."""
     paths = [path for path in sorted(EXPERIMENTS.glob("*.yaml")) if b"\nnetwork:" in path.read_bytes()]
-    return {"template": PACKAGE / "templates" / "experiment.yaml"} | {path.stem: path for path in paths}
+    return {"template": PACKAGE / "commands" / "templates" / "experiment.yaml"} | {path.stem: path for path in paths}
 
 
 def list_custom_templates() -> dict[str, Path]:

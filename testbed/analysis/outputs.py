@@ -12,7 +12,7 @@ from logging.handlers import BufferingHandler
 from pathlib import Path
 from typing import TypeAlias
 
-from testbed.resources import count_cpus, estimate_free_memory, get_peak_memory
+from testbed.system.resources import count_cpus, estimate_free_memory, get_peak_memory
 from testbed.usercode.open_monitor import get_content_stamp
 
 Writer: TypeAlias = Callable[[], Iterable[Path]]

@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from testbed.commands.options import EngineOption, File, Name, ResultsDir, Settings
-from testbed.confinement.context import report_unconfined
 from testbed.errors import UserError
 from testbed.listing import format_count
 from testbed.spec.engines import ENGINES
 from testbed.terminal.console import echo, echo_unwrapped, show
+from testbed.usercode.confinement.context import report_unconfined
 
 if TYPE_CHECKING:
     from testbed.runner.planning import ExperimentPlan
@@ -43,8 +43,8 @@ def check(
     from testbed.runner.loading import read_experiment
     from testbed.runner.output import format_debug_hint
     from testbed.runner.replacement import ReplacementPlan, build_plan
+    from testbed.runner.reuse.staleness import find_pending_runs
     from testbed.runner.seeds import restore_seeds
-    from testbed.runner.staleness import find_pending_runs
     from testbed.runner.tuner.tuning import apply_stored_rates
     from testbed.runner.validation.ignored_settings import require_simulated_axes
     from testbed.runner.validation.scale_check import preview_scale_warning
@@ -130,7 +130,7 @@ def _show_runs(sweep: Sweep, file: Path | str) -> None:
 def _show_duration(plan: ExperimentPlan) -> None:
     """Print the rough duration of the pending trials and runs if it is long, and what would shorten it."""
     from testbed.analysis.quantities import format_duration
-    from testbed.engines.runtime_estimate import estimate_runtime
+    from testbed.engines.estimates.runtime_estimate import estimate_runtime
     from testbed.runner.executor import LocalExecutor
     from testbed.runner.forecast import build_forecast
 

@@ -16,7 +16,7 @@ from testbed.commands.options import check_path
 from testbed.errors import UserError
 
 if TYPE_CHECKING:
-    from testbed.engines.host.cleanup import Orphan
+    from testbed.engines.cleanup import Orphan
 
 
 def clean(
@@ -51,7 +51,7 @@ def clean(
 
 
 def _find_orphans() -> Iterator[Orphan]:
-    from testbed.engines.host.cleanup import find_orphans
+    from testbed.engines.cleanup import find_orphans
     from testbed.engines.live.cleanup import DockerUnavailableError, find_orphaned_containers
 
     try:
@@ -63,10 +63,10 @@ def _find_orphans() -> Iterator[Orphan]:
 
 def _find_superseded(results: Path) -> Iterator[Orphan]:
     """Yield superseded runs and unfinished reruns while holding the corresponding experiment lock."""
-    from testbed.engines.host.cleanup import Orphan
-    from testbed.locks import supports_locks
+    from testbed.engines.cleanup import Orphan
     from testbed.record.run_dir import DirectoryLockedError, RunDir, find_run_dirs, lock_experiment
     from testbed.record.superseded import find_superseded, is_rerun
+    from testbed.system.locks import supports_locks
 
     if not results.is_dir():
         raise UserError(f"{results}: no such directory; specify the results directory with --results")

@@ -11,10 +11,10 @@ import typer
 from rich.console import Console
 from rich.text import Text
 
-from testbed.engines.host.checks import Check, format_checks, get_failed_checks
 from testbed.engines.registry import check_host
 from testbed.listing import format_count, join_names
 from testbed.spec.engines import ENGINES, LOCAL_ENGINES
+from testbed.system.checks import Check, format_checks, get_failed_checks
 
 DEFAULT_ENGINE = next(iter(ENGINES))
 _INDENT = " " * 9
@@ -44,8 +44,8 @@ def doctor(
 
     Also measures the capacity of this machine. Exits with 0 if the given engine (default: virtual) is available.
     """
-    from testbed.confinement.execution import find_refusal
     from testbed.spec.parsing.diagnostics import format_unknown
+    from testbed.usercode.confinement.execution import find_refusal
 
     if engine is not None and engine not in ENGINES:
         raise typer.BadParameter(format_unknown(engine, "an engine", ENGINES))
@@ -64,7 +64,7 @@ def doctor(
 
 def _measure(by_engine: dict[str, list[Check]]) -> HostCapacity:
     """Measure the machine's capacity, benchmarking a guest if possible. A boot failure is added to `by_engine`."""
-    from testbed.resources import count_cpus, get_free_memory
+    from testbed.system.resources import count_cpus, get_free_memory
 
     host = HostCapacity(count_cpus(), get_free_memory())
     checks = by_engine.get("virtual")

@@ -25,7 +25,7 @@ def mininet(
     Piped commands are executed in turn.
     The CLI runs inside a guest, in virtual time, and needs no root.
     """
-    from testbed.emulation.sdn.checks import check_sdn_dependencies
+    from testbed.engines.mininet.sdn.checks import check_sdn_dependencies
     from testbed.engines.preflight import require_kernel
     from testbed.engines.virtual.mininet_cli import open_mininet_cli
     from testbed.runner.loading import find_builtin_experiment

@@ -11,14 +11,14 @@ from pathlib import Path
 import numpy as np
 
 from testbed.api import Vector
-from testbed.atomic_write import replace_atomically, write_atomically
 from testbed.compute.replicas import Replicas
 from testbed.compute.snapshot import Snapshot
-from testbed.locks import lock_run_file
 from testbed.record.json_file import read_json
 from testbed.record.saved_model import MODEL_FILE, MODEL_INFO_FILE
 from testbed.record.tables import MEAN
 from testbed.spec.horizon import TIME_RTOL
+from testbed.system.atomic_write import replace_atomically, write_atomically
+from testbed.system.locks import lock_run_file
 from testbed.workload.objective import Objective
 
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 import json
 from contextlib import suppress
 
-from testbed.atomic_write import write_atomically
 from testbed.errors import UserError
 from testbed.record.json_file import read_json
 from testbed.record.provenance.collect import INPUTS_KEY, SAMPLES_KEY, get_data_key
 from testbed.record.provenance.loaded_versions import LAZY_KEY
 from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
+from testbed.system.atomic_write import write_atomically
 from testbed.workload.datasets.registry import get_inputs_digest, get_samples_digest, refresh_edited_dataset
 
 

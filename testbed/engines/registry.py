@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
-from testbed.engines.host.checks import Check
 from testbed.spec.engines import ENGINES
+from testbed.system.checks import Check
 
 if TYPE_CHECKING:
     from testbed.engines.scheduler import ProgressCallback, WorkItem
@@ -77,6 +77,6 @@ def check_host(engine: str) -> list[Check]:
         from testbed.engines.virtual import checks as virtual
 
         return virtual.check_requirements()
-    from testbed.engines.host.dependencies import check_python
+    from testbed.system.dependencies import check_python
 
     return [check_python()]

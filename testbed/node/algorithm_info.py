@@ -15,13 +15,13 @@ from pathlib import Path
 from types import UnionType
 from typing import Annotated, Any, Literal
 
-from testbed.confinement.execution import confine_user_code
 from testbed.node.algorithm_loader import AlgorithmLoadError, find_algorithm, list_algorithm_names
 from testbed.spec.catalogue import is_path
 from testbed.spec.parsing.diagnostics import format_unknown
 from testbed.spec.run import AlgorithmConfig
 from testbed.spec.sections.algorithms import suggest_algorithm
 from testbed.spec.serialisation import serialise
+from testbed.usercode.confinement.execution import confine_user_code
 
 _OPERATORS = {"gt": ">", "ge": ">=", "lt": "<", "le": "<=", "multiple_of": "multiple of", "min_length": "length >=",
               "max_length": "length <="}  # fmt: skip

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from testbed.atomic_write import write_atomically
 from testbed.record.json_file import read_json
+from testbed.system.atomic_write import write_atomically
 
 FILE = "final_by_worker.json"
 Row = dict[str, Any]

@@ -7,9 +7,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
 
-from testbed.atomic_write import write_atomically
 from testbed.errors import UserError
 from testbed.spec.serialisation import serialise
+from testbed.system.atomic_write import write_atomically
 
 T = TypeVar("T")
 

@@ -17,12 +17,12 @@ from pathlib import Path
 from threading import Lock
 from typing import TYPE_CHECKING, TypeAlias
 
-from testbed.atomic_write import write_atomically
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunDir, find_run_dirs
 from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import serialise
+from testbed.system.atomic_write import write_atomically
 
 if TYPE_CHECKING:
     from pydantic import TypeAdapter

@@ -9,7 +9,6 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from pathlib import Path
 
-from testbed.atomic_write import write_atomically
 from testbed.record.longer_horizon import extend_horizon
 from testbed.record.provenance.environment import get_parser_revision
 from testbed.record.provenance.inert_settings import adopt_inert_settings
@@ -20,6 +19,7 @@ from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import serialise
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
+from testbed.system.atomic_write import write_atomically
 
 _HORIZON = re.compile(r"^horizon:\n(?:  .*\n)+", re.MULTILINE)
 _parse_spec = lru_cache(maxsize=1024)(read_spec_yaml)

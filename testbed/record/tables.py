@@ -16,7 +16,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any
 
-from testbed.atomic_write import replace_atomically
+from testbed.system.atomic_write import replace_atomically
 
 TABLES: dict[str, dict[str, str]] = {
     "metrics": {

@@ -19,7 +19,7 @@ from testbed.network.model import Network, Tcp
 from testbed.network.planner import plan_network
 from testbed.record.json_file import read_json
 from testbed.record.run_dir import RunDir
-from testbed.runner.staleness import warn_once
+from testbed.runner.reuse.staleness import warn_once
 from testbed.spec.engines import ENGINES
 
 if TYPE_CHECKING:

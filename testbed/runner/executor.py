@@ -13,7 +13,6 @@ from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
-from testbed.engines.host.signals import defer_signals
 from testbed.engines.registry import create_engine
 from testbed.errors import DISK_FULL, DiskFullError, UserError, convert_write_errors
 from testbed.paths import format_command
@@ -22,16 +21,17 @@ from testbed.record.progress_file import Reporter
 from testbed.record.provenance.cpu_types import accept_worker_cpus
 from testbed.record.run_dir import RunDir, find_run_dirs, lock_experiment
 from testbed.record.superseded import SUPERSEDED, get_current_path, get_rerun_path, is_rerun, swap_in
-from testbed.resources import count_cpus
 from testbed.runner.events import Batch, Listener, ProgressCallback
 from testbed.runner.forecast import EtaEstimator
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.spec.user_files import ALGORITHM, PROGRAM, list_role_dirs
+from testbed.system.resources import count_cpus
+from testbed.system.signals import defer_signals
 from testbed.workload.backends.base import resolve_torch
 
 if TYPE_CHECKING:
-    from testbed.engines.runtime_estimate import RuntimePredictor
+    from testbed.engines.estimates.runtime_estimate import RuntimePredictor
 
     WorkItems: TypeAlias = Sequence[tuple[RunSpec, RunDir]]
     """Runs to execute and their directories."""
@@ -115,17 +115,17 @@ def open_executor(
     if not cluster or not runs:
         simulated = [run for run in runs if ENGINES[run.engine].simulated]
         if simulated:
-            from testbed.engines.sim.forkserver import start_server
+            from testbed.engines.sim.startup.forkserver import start_server
 
             start_server(simulated)  # start early to hide its startup latency
         yield LocalExecutor(kernel, jobs, timeout, pdb)
         return
     if any(run.algorithm.programs for run in runs):
         raise UserError("programs can only run locally; omit --cluster")
-    from testbed.cluster.validation import require_dask
+    from testbed.runner.cluster.validation import require_dask
 
     require_dask()
-    from testbed.cluster.executor import connect
+    from testbed.runner.cluster.executor import connect
 
     with connect(cluster, runs, kernel, jobs, timeout) as executor, accept_worker_cpus():
         yield executor
@@ -152,7 +152,7 @@ def execute_batch(
         keep_going: Whether to train even if the measured network is outside its tolerance.
         has_result: Tests whether a directory has a usable result, which a failed rerun must not replace.
     """
-    from testbed.engines.runtime_estimate import RuntimePredictor
+    from testbed.engines.estimates.runtime_estimate import RuntimePredictor
 
     if not work:
         return 0

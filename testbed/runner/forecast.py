@@ -15,7 +15,7 @@ from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 
 if TYPE_CHECKING:
-    from testbed.engines.runtime_estimate import RuntimePredictor
+    from testbed.engines.estimates.runtime_estimate import RuntimePredictor
     from testbed.record.progress import Progress
 
 MIN_PROGRESS = 0.2
@@ -27,7 +27,7 @@ MAX_PROGRESS_TO_TARGET = 0.8
 
 def build_forecast(runs: Sequence[RunSpec], results: Path) -> RuntimePredictor:
     """Return a runtime estimator fitted to the finished runs among `runs`."""
-    from testbed.engines.runtime_estimate import RuntimePredictor
+    from testbed.engines.estimates.runtime_estimate import RuntimePredictor
 
     forecast = RuntimePredictor()
     for run in runs:
@@ -69,7 +69,7 @@ class EtaEstimator:
         jobs: int,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        from testbed.engines.runtime_estimate import estimate_runtime
+        from testbed.engines.estimates.runtime_estimate import estimate_runtime
 
         self._clock, self._start_time = clock, clock()
         self._progress = {(run.title, run.seed): 0.0 for run in runs}
@@ -101,7 +101,7 @@ class EtaEstimator:
 
     def estimate_remaining(self) -> float | None:
         """Return the remaining wall-clock seconds, or None if there is no estimate yet."""
-        from testbed.engines.runtime_estimate import estimate_makespan
+        from testbed.engines.estimates.runtime_estimate import estimate_makespan
 
         if not self._forecast.calibrated:
             return self._extrapolate()
@@ -124,7 +124,7 @@ class EtaEstimator:
 
 def _estimate_progress(run: RunSpec, progress: Progress) -> float:
     """Return the fraction of a run that is complete."""
-    from testbed.engines.runtime_estimate import TARGET_FRACTION
+    from testbed.engines.estimates.runtime_estimate import TARGET_FRACTION
 
     fraction = progress.fraction or 0.0
     if not fraction and not run.horizon.open_end:

@@ -9,11 +9,11 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from testbed.breakpoints import DebuggerQuit
 from testbed.listing import format_count
 from testbed.paths import format_command
 from testbed.record.output import FILE, FILES_DIR, RAISED, SETUP, Line, format_last_output, read_output
 from testbed.record.superseded import get_rerun_path
+from testbed.system.breakpoints import DebuggerQuit
 
 if TYPE_CHECKING:
     from testbed.record.run_dir import RunDir

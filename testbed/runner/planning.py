@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING
 
 from testbed.record.run_dir import RunDir, lock_experiment
 from testbed.runner.captures import add_captures
-from testbed.runner.conflicts import build_conflict
+from testbed.runner.reuse.conflicts import build_conflict
+from testbed.runner.reuse.staleness import find_missing_or_stale
 from testbed.runner.seeds import add_seeds, restore_seeds
-from testbed.runner.staleness import find_missing_or_stale
 from testbed.runner.stored_settings import UNMASKED_NAME, list_unmasked_runs
 from testbed.runner.tuner.search import SearchState, read_searches
 from testbed.runner.tuner.tuning import apply_stored_rates, apply_winners, assume_finalists, check_sweep_conflicts

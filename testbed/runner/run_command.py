@@ -8,9 +8,9 @@ from itertools import count, pairwise
 from pathlib import Path
 
 from testbed.paths import format_command
-from testbed.slurm import SLURM, format_submission
 from testbed.spec.engines import ENGINES
 from testbed.spec.loader.experiment_name import derive_name
+from testbed.system.slurm import SLURM, format_submission
 
 
 @dataclass(frozen=True)

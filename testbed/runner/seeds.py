@@ -106,7 +106,7 @@ def _add_seeds(experiment: Experiment, results: Path, rerun_stale: bool) -> Expe
     from testbed.analysis.measures.inference.contenders import choose_seed_counts
     from testbed.analysis.measures.run_times import get_lead_resolution
     from testbed.runner.reporting.stored_runs import load_runs
-    from testbed.runner.staleness import find_missing_or_stale
+    from testbed.runner.reuse.staleness import find_missing_or_stale
     from testbed.spec.loader.expand import expand
 
     runs = expand(experiment)

@@ -12,9 +12,9 @@ from pathlib import Path
 
 from testbed.compute.determinism import DETERMINISTIC_ENV
 from testbed.errors import UserError
-from testbed.heap import build_frozen_heap
 from testbed.runner.builtin_experiments import find_builtin_experiment
 from testbed.spec.engines import ENGINES
+from testbed.system.heap import build_frozen_heap
 
 COMMAND_MODULES = ("testbed.runner.experiment", "testbed.runner.validation.settings_checks")
 """Modules that only the command needs. They are imported without garbage collection, like the shared ones."""
@@ -34,8 +34,8 @@ def share_imports(file: Path, engine: str | None, settings: Sequence[str]) -> No
     os.environ.update(DETERMINISTIC_ENV)  # NumPy reads these only when it is imported
     try:
         with build_frozen_heap():
-            from testbed.engines.host.standby import fork_standby
-            from testbed.engines.sim.forkserver import PRELOAD_MODULES
+            from testbed.engines.sim.startup.forkserver import PRELOAD_MODULES
+            from testbed.engines.sim.startup.standby import fork_standby
 
             for module in PRELOAD_MODULES:
                 import_module(module)

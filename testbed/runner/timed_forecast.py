@@ -10,9 +10,9 @@ from dataclasses import replace
 from pathlib import Path
 from statistics import median
 
-from testbed.compute.workload_timing import WorkloadTiming, time_workload
-from testbed.engines.runtime_estimate import RuntimePredictor, estimate_full_runtime
-from testbed.engines.work_estimate import count_work
+from testbed.engines.estimates.runtime_estimate import RuntimePredictor, estimate_full_runtime
+from testbed.engines.estimates.work_estimate import count_work
+from testbed.engines.estimates.workload_timing import WorkloadTiming, time_workload
 from testbed.errors import UserError
 from testbed.runner.forecast import build_forecast
 from testbed.spec.engines import ENGINES

@@ -1,5 +1,5 @@
 """Python interface for defining, running and loading experiments. Use it through `import testbed as tb`."""
 
-from testbed.matplotlib_backend import drop_rejected_backend
+from testbed.system.matplotlib_backend import drop_rejected_backend
 
 drop_rejected_backend()

@@ -15,8 +15,6 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from testbed.downloads.debian import open_mirror
-from testbed.downloads.files import DownloadError, hash_file
 from testbed.engines.virtual.kernel.build import build_kernel, lock_build, query_libc_version
 from testbed.engines.virtual.kernel.lookup import (
     BUNDLED_KERNEL,
@@ -29,6 +27,8 @@ from testbed.engines.virtual.kernel.progress import LineProgress
 from testbed.engines.virtual.kernel.recipe import require_platform, require_tools
 from testbed.errors import UserError
 from testbed.paths import IMPORT_ROOT
+from testbed.system.downloads.debian import open_mirror
+from testbed.system.downloads.files import DownloadError, hash_file
 
 PLATFORM_TAG = "manylinux_2_17_x86_64"
 """The kernel is static, so any glibc would do. This is the oldest tag for which the dependencies have wheels."""

@@ -16,7 +16,6 @@ from pathlib import Path
 from testbed.engines.virtual.kernel.__main__ import interrupt_on_signals
 from testbed.engines.virtual.kernel.progress import StateProgress
 from testbed.errors import IncompleteError, UserError
-from testbed.matplotlib_backend import drop_rejected_backend
 from testbed.paths import restore_ownership
 from testbed.record.symlinks import check_paths
 from testbed.runner.events import Listener
@@ -24,6 +23,7 @@ from testbed.runner.experiment import ExecutionOptions, run_experiment
 from testbed.runner.loading import read_experiment
 from testbed.runner.reporting.preview import draw_preview, select_first_seed
 from testbed.spec.loader.expand import expand
+from testbed.system.matplotlib_backend import drop_rejected_backend
 
 PREFIX = f"{'preview':12} "
 """Label of each line, aligned with those of the other set-up steps."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from rich.console import Console
 
-from testbed.images.image import prepare_image
+from testbed.engines.images.image import prepare_image
 
 
 def unpack_image(name: str) -> None:

@@ -19,10 +19,10 @@ from rich.text import Text
 
 from testbed.analysis.measures.run_status import get_display_status
 from testbed.analysis.quantities import format_duration
-from testbed.engines.host.suspension import DISPLAYS
 from testbed.record.progress import Progress
 from testbed.spec.horizon import OPEN_TIME
 from testbed.spec.metric import ACCURACY, STEP_TIME, Metric
+from testbed.system.suspension import DISPLAYS
 
 log = logging.getLogger(__name__)
 

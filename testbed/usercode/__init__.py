@@ -5,4 +5,7 @@
 
 A `Reference` names a file, or a definition in a file or module. `testbed.record.provenance.opened_files` turns the
 monitor's log into the stored manifest.
+
+confinement/  namespaces and overlays for user code outside a run
+inputs/       the variables and directories that it reads
 """

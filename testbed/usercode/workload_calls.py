@@ -16,12 +16,18 @@ from functools import partial
 from pathlib import Path
 from typing import Any, ParamSpec, TypeVar
 
-from testbed.breakpoints import skip_breakpoints
-from testbed.confinement.context import PROCESS, announce_user_code, note_unconfined
-from testbed.confinement.execution import CALL_TIMEOUT, call_confined, call_outside, call_unconfined, find_refusal
-from testbed.confinement.messages import pack_outcome, unpack_outcome
-from testbed.confinement.ownership import list_nearby_paths
 from testbed.errors import UserError
+from testbed.system.breakpoints import skip_breakpoints
+from testbed.usercode.confinement.context import PROCESS, announce_user_code, note_unconfined
+from testbed.usercode.confinement.execution import (
+    CALL_TIMEOUT,
+    call_confined,
+    call_outside,
+    call_unconfined,
+    find_refusal,
+)
+from testbed.usercode.confinement.messages import pack_outcome, unpack_outcome
+from testbed.usercode.confinement.ownership import list_nearby_paths
 from testbed.usercode.errors import UserCodeError
 from testbed.usercode.file_references import get_file_stamp
 from testbed.usercode.loader import load_function, observe

@@ -24,8 +24,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from testbed.confinement.execution import INTERRUPT_TIMEOUT
-from testbed.confinement.messages import pack_outcome, unpack_outcome
+from testbed.usercode.confinement.execution import INTERRUPT_TIMEOUT
+from testbed.usercode.confinement.messages import pack_outcome, unpack_outcome
 from testbed.usercode.errors import UserCodeError
 
 EXIT_INTERRUPTED = 130

@@ -20,9 +20,9 @@ from functools import partial
 from types import SimpleNamespace
 from typing import Any, NoReturn
 
-from testbed.confinement.context import allow_fork
-from testbed.confinement.messages import ask, pack_outcome
-from testbed.heap import skip_teardown
+from testbed.system.heap import skip_teardown
+from testbed.usercode.confinement.context import allow_fork
+from testbed.usercode.confinement.messages import ask, pack_outcome
 from testbed.usercode.loader import keep_torch_settings
 from testbed.usercode.workload_process import EXIT_INTERRUPTED, STATE, Call
 

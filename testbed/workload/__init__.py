@@ -1,7 +1,9 @@
 """What is trained. Start with `objective.py`, which computes gradients and scores.
 
-datasets/   the samples
-partition/  their division among the workers
-models/     the networks
-backends/   the calls into PyTorch or NumPy
+datasets/     the samples
+partition/    their division among the workers
+models/       the networks
+steps/        from a user's batch to a loss
+backends/     the calls into PyTorch or NumPy
+torch_optim/  PyTorch's optimisers and schedulers
 """

@@ -77,7 +77,7 @@ def _measure_frozen_output(module: nn.Module, compute_gradient: Callable[[int], 
     """Return the bytes per sample of the largest output of a layer for which autograd saves nothing."""
     import torch
 
-    from testbed.workload.backends.calling import is_scripted
+    from testbed.workload.steps.calling import is_scripted
 
     sizes = [0]
 

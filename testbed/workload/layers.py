@@ -13,10 +13,10 @@ from itertools import accumulate, pairwise
 from pathlib import Path
 
 from testbed.api import Layer, merge_layers
-from testbed.atomic_write import write_atomically
 from testbed.paths import get_cache_dir
 from testbed.spec.run import Workload
 from testbed.spec.serialisation import deserialise, serialise
+from testbed.system.atomic_write import write_atomically
 from testbed.usercode.errors import UserCodeError
 from testbed.usercode.file_references import read_sources
 from testbed.usercode.loader import observe

@@ -17,12 +17,12 @@ from pathlib import Path
 from typing import Any
 
 from testbed.api import Tensor
-from testbed.atomic_write import write_atomically
-from testbed.breakpoints import skip_breakpoints
-from testbed.confinement.execution import call_outside
 from testbed.paths import get_cache_dir
 from testbed.spec.run import Workload
 from testbed.spec.user_code import is_user_code
+from testbed.system.atomic_write import write_atomically
+from testbed.system.breakpoints import skip_breakpoints
+from testbed.usercode.confinement.execution import call_outside
 from testbed.usercode.file_references import read_sources
 from testbed.usercode.loader import observe
 from testbed.usercode.manifest import Manifest

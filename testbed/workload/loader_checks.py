@@ -6,10 +6,10 @@ import io
 from collections.abc import Iterator
 from contextlib import redirect_stdout
 
-from testbed.breakpoints import skip_breakpoints
 from testbed.listing import join_names
 from testbed.spec.caveat import Caveat
 from testbed.spec.run import Workload
+from testbed.system.breakpoints import skip_breakpoints
 from testbed.usercode.loader import observe
 from testbed.usercode.lost_state import find_lost_seeds
 from testbed.usercode.reference import Reference

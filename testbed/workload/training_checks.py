@@ -11,14 +11,14 @@ from functools import partial
 from importlib.metadata import version
 from pathlib import Path
 
-from testbed.atomic_write import write_atomically
-from testbed.confinement.execution import call_outside
 from testbed.errors import UserError
 from testbed.paths import get_cache_dir
 from testbed.spec.run import Workload
 from testbed.spec.serialisation import deserialise, serialise
 from testbed.spec.training import TrainingReport, TrainingTraits
 from testbed.spec.user_code import is_user_code
+from testbed.system.atomic_write import write_atomically
+from testbed.usercode.confinement.execution import call_outside
 from testbed.usercode.manifest import Manifest
 from testbed.usercode.workload_calls import call_model_code
 from testbed.usercode.workload_process import stop_child

@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.host.workdirs import WorkDir
 from testbed.engines.live.containers import LABEL
+from testbed.system.workdirs import WorkDir
 from tests.containers.daemon import Daemon, start_daemon
 from tests.support.orphans import Command, assert_no_leaks, clean, find_processes, wait_until
 

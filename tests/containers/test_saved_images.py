@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from testbed.images.docker_export import import_image
-from testbed.images.errors import ImageError
-from testbed.images.image import prepare_image
+from testbed.engines.images.docker_export import import_image
+from testbed.engines.images.errors import ImageError
+from testbed.engines.images.image import prepare_image
 from tests.containers.daemon import Daemon
 from tests.support.image_archive import build_layer, write_archive
 

@@ -7,7 +7,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from testbed.downloads.debian import list_configured_suites
+from testbed.system.downloads.debian import list_configured_suites
 
 UID = 1000
 HOME = "/home/user"

@@ -17,9 +17,9 @@ import tempfile
 from collections.abc import Iterable
 from pathlib import Path, PurePosixPath
 
-from testbed.downloads.debian import extract_files, open_mirror
-from testbed.locks import lock_file
 from testbed.paths import get_cache_dir
+from testbed.system.downloads.debian import extract_files, open_mirror
+from testbed.system.locks import lock_file
 
 PATH = os.pathsep.join([os.environ.get("PATH", os.defpath), "/usr/sbin", "/sbin"])
 GUEST_TOOLS = ("chrt", "modprobe", "setpriv", "unshare")

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.downloads.debian import list_configured_suites, open_mirror
+from testbed.system.downloads.debian import list_configured_suites, open_mirror
 from testbed.tools.measure.records import load_measurements
 
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.skipif(not list_configured_suites(), reason="no Debian mirror")]

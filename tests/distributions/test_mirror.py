@@ -8,9 +8,9 @@ import subprocess
 import numpy as np
 import pytest
 
-from testbed.downloads.debian import list_configured_suites
 from testbed.engines.virtual.kernel import sources
 from testbed.engines.virtual.kernel.recipe import IOMEM_PATCH, PATCH
+from testbed.system.downloads.debian import list_configured_suites
 from testbed.workload.datasets import fashion_mnist
 from testbed.workload.datasets.registry import install_dataset, load_dataset
 

@@ -150,7 +150,7 @@ def test_excludes_mismatched_worker(project: Path, cluster: DaskCluster, modifie
     client = ClusterCommand(project, cluster.address)
     assert wait_until(lambda: bool(list_blocked_pids(project)), 120)
     cluster.add_worker(modified_source)
-    assert "testbed/engines/sim/tcp/cwnd.py differs on the worker" in client.read_stderr_line()
+    assert "testbed/engines/sim/flow/tcp/cwnd.py differs on the worker" in client.read_stderr_line()
     (project / "gate").unlink()
     code, stdout, stderr = client.wait()
     assert (code, stderr, stdout.count(": done, ")) == (0, "", 4)
@@ -173,7 +173,7 @@ def test_excludes_mismatched_worker(project: Path, cluster: DaskCluster, modifie
     assert (result.returncode, result.stdout) == (2, "")
     machine, _, error = result.stderr.partition(" (tcp://127.0.0.1:")
     assert machine == os.uname().nodename
-    assert "): testbed/engines/sim/tcp/cwnd.py differs on the worker; " in error
+    assert "): testbed/engines/sim/flow/tcp/cwnd.py differs on the worker; " in error
     assert not (project / "results").exists() and list_blocked_pids(project) == []
 
 

@@ -10,7 +10,7 @@ from contextlib import suppress
 import pytest
 from distributed import Client, Security
 
-from testbed.cluster.private_dask import TemporaryKey
+from testbed.runner.cluster.private_dask import TemporaryKey
 from tests.support.cli import VENV_PATH
 from tests.support.edited_project import Project
 from tests.support.orphans import ROOT

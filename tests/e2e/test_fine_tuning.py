@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.templates.generate import copy_experiment
+from testbed.commands.templates.generate import copy_experiment
 from tests.support.cli import run_cli
 from tests.support.orphans import ROOT
 

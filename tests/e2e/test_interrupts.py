@@ -16,12 +16,12 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from testbed.engines.host.signals import defer_signals
 from testbed.engines.sim.engine import SimEngine
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunDir, lock_experiment
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmConfig, RunSpec
+from testbed.system.signals import defer_signals
 from tests.support.small_runs import make_small_run
 
 ROOT = Path(__file__).resolve().parents[2]

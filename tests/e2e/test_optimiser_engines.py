@@ -3,9 +3,9 @@
 import pytest
 import torch
 
-from testbed.engines.host.checks import get_failed_checks
 from testbed.engines.live.checks import check_requirements
 from testbed.engines.live.run_process import plan_live_network
+from testbed.system.checks import get_failed_checks
 from tests.support.cli import run_without_report
 from tests.support.dask_cluster import ClusterCommand, dask_cluster
 from tests.support.host_lab import Lab

@@ -50,7 +50,7 @@ class Gated(FedAvg):
 STRANGER = """
 import socket, ssl, sys, tempfile
 
-from testbed.cluster.private_dask import TemporaryKey
+from testbed.runner.cluster.private_dask import TemporaryKey
 
 other = TemporaryKey.create()
 for has_certificate in (False, True):

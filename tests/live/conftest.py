@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from testbed.engines.host.checks import format_checks, get_failed_checks
 from testbed.engines.live.checks import check_requirements
 from testbed.engines.live.run_process import plan_live_network
+from testbed.system.checks import format_checks, get_failed_checks
 from tests.support.live_run import make_run
 
 

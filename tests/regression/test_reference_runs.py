@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.sim.forkserver import start_server
+from testbed.engines.sim.startup.forkserver import start_server
 from testbed.record import revisions
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from tests.regression import reference

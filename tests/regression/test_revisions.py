@@ -16,7 +16,7 @@ from testbed.record import load, revisions
 from testbed.record.annotations.calibration import hash_settings
 from testbed.record.provenance.collect import compute_provenance, diff_provenance
 from testbed.record.run_dir import RunDir
-from testbed.runner.staleness import find_pending_runs
+from testbed.runner.reuse.staleness import find_pending_runs
 from testbed.spec.run import AlgorithmConfig
 from tests.regression.cases import build_run
 from tests.regression.reference import run_case
@@ -80,7 +80,7 @@ def test_ignores_refactoring_but_detects_swapped_model(tmp_path: Path) -> None:
     def append(file: str, line: str) -> None:
         (tmp_path / file).write_text(f"{(tmp_path / file).read_text()}{line}\n")
 
-    prelude = "from tests.regression.reference import *; from testbed.runner.staleness import find_pending_runs\n"
+    prelude = "from tests.regression.reference import *; from testbed.runner.reuse.staleness import find_pending_runs\n"
     assert run_python("-c", prelude + "run_case('algorithm.ssgd', Path('results'))").returncode == 0
     for file in ("testbed/workload/backends/numpy_lenet.py", "testbed/engines/sim/engine.py"):
         append(file, "UNUSED = 1")

@@ -9,8 +9,8 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from testbed.atomic_write import write_atomically
-from testbed.engines.sim.forkserver import start_server
+from testbed.engines.sim.startup.forkserver import start_server
+from testbed.system.atomic_write import write_atomically
 from tests.regression import reference
 from tests.regression.cases import CASES, build_run
 

@@ -10,8 +10,8 @@ import pytest
 
 from testbed.analysis.text.headline import format_headline
 from testbed.analysis.text.sweep import format_sweep_headline
-from testbed.runner.conflicts import ConflictError
 from testbed.runner.loading import read_experiment
+from testbed.runner.reuse.conflicts import ConflictError
 from testbed.runner.validation.settings_checks import check_forced_weights
 from tests.support.edited_project import MINE, Project
 

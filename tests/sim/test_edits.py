@@ -14,9 +14,9 @@ import testbed as tb
 from testbed.analysis.figures.paper.settings_table import format_settings_tables
 from testbed.analysis.report.settings import build_trial_tables, list_settings
 from testbed.analysis.text.setup import format_paragraph
-from testbed.runner.conflicts import ConflictError
 from testbed.runner.experiment import read_with_results
 from testbed.runner.reporting.stored_runs import compare, compare_directory
+from testbed.runner.reuse.conflicts import ConflictError
 from testbed.terminal.console import render_blocks
 from testbed.terminal.listener import format_result
 from testbed.tools.dashboard.overview import ResultIndex

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from testbed.analysis.checks.streams import _has_bursty_flows
+from testbed.engines.sim.flow.tcp import cwnd
 from testbed.engines.sim.simulate import simulate
-from testbed.engines.sim.tcp import cwnd
 from testbed.node.algorithm_loader import make_algorithm
 from testbed.record import revisions
 from testbed.record.annotations.calibration import Calibration, EventTiming, hash_settings

@@ -10,7 +10,7 @@ import pytest
 
 import testbed as tb
 from testbed.analysis.measures.cost.ddp_estimate import estimate_ddp
-from testbed.engines.sim.fluid import FluidModel
+from testbed.engines.sim.flow.fluid import FluidModel
 from testbed.engines.sim.simulate import simulate
 from testbed.node.algorithm_loader import make_algorithm
 from testbed.runner.loading import read_document

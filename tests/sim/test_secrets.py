@@ -5,7 +5,7 @@ import re
 import pytest
 
 import testbed as tb
-from testbed.runner.conflicts import ConflictError
+from testbed.runner.reuse.conflicts import ConflictError
 from testbed.spec.hidden_values import mask_assignments
 from tests.support.cli import run_cli
 from tests.support.edited_project import MINE, Project

@@ -137,7 +137,7 @@ def _share_fork_server(kind: str) -> None:
     """Start the sim engine's fork server, and stop commands from polling it, since it is not their child."""
     from multiprocessing import forkserver as library
 
-    from testbed.engines.sim import forkserver
+    from testbed.engines.sim.startup import forkserver
 
     if kind == "torch":
         importlib.import_module("testbed.workload.backends.pytorch")

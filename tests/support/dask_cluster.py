@@ -67,7 +67,7 @@ class DaskCluster:
             child
             for pid in alive
             for child in _list_all_children(pid)
-            if "testbed.cluster.task_main" in read_cmdline(child)
+            if "testbed.runner.cluster.task_main" in read_cmdline(child)
         ]
 
     def count_workers(self) -> int:

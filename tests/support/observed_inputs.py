@@ -6,7 +6,7 @@ from pathlib import Path
 
 from testbed.record.run_dir import RunDir
 from testbed.runner.loading import read_experiment
-from testbed.runner.staleness import find_pending_runs
+from testbed.runner.reuse.staleness import find_pending_runs
 from tests.support.edited_project import MINE, Project
 
 ALGORITHM = """

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from testbed.runner.loading import read_experiment
-from testbed.runner.staleness import find_pending_runs
+from testbed.runner.reuse.staleness import find_pending_runs
 
 NETWORK = "network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, rtt: 10 ms}}\n"
 EXPERIMENT = f"""{NETWORK}\

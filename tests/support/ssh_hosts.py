@@ -12,9 +12,9 @@ import time
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from testbed.emulation.build import build_network, raise_network_limits
-from testbed.emulation.namespaces import bind, enter_netns, use_netns
-from testbed.emulation.shaping import apply_shaping
+from testbed.engines.mininet.build import build_network, raise_network_limits
+from testbed.engines.mininet.namespaces import bind, enter_netns, use_netns
+from testbed.engines.mininet.shaping import apply_shaping
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import deserialise
 

@@ -12,8 +12,8 @@ from unittest import mock
 import pytest
 
 import testbed as tb
+from testbed.commands.templates.generate import copy_algorithm, create_algorithm
 from testbed.node.algorithm_loader import list_algorithm_names
-from testbed.templates.generate import copy_algorithm, create_algorithm
 from testbed.usercode.export import export_definition
 from tests.support.orphans import ROOT
 
@@ -81,7 +81,7 @@ def test_copies_of_built_in_algorithms_and_their_tests(tmp_path: Path) -> None:
 
 
 def test_notebook_template() -> None:
-    text = (ROOT / "testbed" / "templates" / "notebook.txt").read_text()
+    text = (ROOT / "testbed" / "commands" / "templates" / "notebook.txt").read_text()
     code = [*re.findall(r"^(?:from|import) testbed.*", text, re.MULTILINE), *re.findall(r"\btb\.\w+", text)]
     assert "tb.load_or_run" in code
     assert list_undocumented("\n".join(code)) == set()

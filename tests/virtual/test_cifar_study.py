@@ -5,10 +5,10 @@ import runpy
 
 import pytest
 
+from docs.generators.cifar import ONE_WORKER, CifarStudy, summarise_cifar
 from testbed.errors import UserError
 from testbed.paths import PROJECT
 from testbed.record import load
-from testbed.tools.studies.manual.cifar import ONE_WORKER, CifarStudy, summarise_cifar
 from testbed.workload.seeding import seed_global_rngs
 from tests.support.cli import run_cli, run_without_report
 from tests.support.generated_cifar import install_generated_cifar

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.host.workdirs import WorkDir
+from testbed.system.workdirs import WorkDir
 from tests.support.guest import SCRIPTS, RunInGuest
 from tests.support.orphans import Command, assert_no_leaks
 

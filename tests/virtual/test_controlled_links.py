@@ -9,7 +9,7 @@ from typing import Any
 import pandas as pd
 import pytest
 
-from testbed.emulation.sdn.checks import check_sdn_dependencies
+from testbed.engines.mininet.sdn.checks import check_sdn_dependencies
 from testbed.record.run_dir import RunDir
 from tests.support.cli import run_without_report
 

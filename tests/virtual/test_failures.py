@@ -18,13 +18,13 @@ import pytest
 from testbed.engines.emulated import run_process, supervisor
 from testbed.engines.emulated.engine import Timeouts
 from testbed.engines.emulated.status import report_status
-from testbed.engines.host.workdirs import find_temp_root
 from testbed.engines.virtual.engine import VirtualEngine
 from testbed.engines.virtual.guest import Guest
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import read_rows
 from testbed.spec.horizon import Horizon
+from testbed.system.workdirs import find_temp_root
 from tests.support.guest import SCRIPTS
 from tests.support.orphans import Command, clean, find_processes, read_cmdline, wait_until
 from tests.support.small_runs import make_small_run, run_virtual, write_failing_algorithm

@@ -124,7 +124,8 @@ def test_mininet_compatibility(observed: dict[str, Any]) -> None:
 
 
 def test_guest_modules_avoid_heavy_imports() -> None:
-    code = "import sys, testbed.emulation.build, testbed.emulation.probe, testbed.engines.programs.session\n"
+    code = "import sys, testbed.engines.mininet.build, testbed.engines.mininet.probe\n"
+    code += "import testbed.engines.programs.session\n"
     code += "print([m for m in ('networkx', 'numpy', 'pandas', 'setuptools', 'distutils') if m in sys.modules])"
     result = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert result.stdout == "[]\n"

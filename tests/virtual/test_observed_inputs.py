@@ -2,7 +2,7 @@
 
 import pytest
 
-from testbed.emulation.sdn.checks import check_sdn_dependencies
+from testbed.engines.mininet.sdn.checks import check_sdn_dependencies
 from testbed.record.tables import read_rows
 from tests.support.edited_project import Project
 from tests.support.observed_inputs import check_inputs, is_outdated, write_project

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from testbed.emulation.sdn.checks import check_sdn_dependencies
+from testbed.engines.mininet.sdn.checks import check_sdn_dependencies
 from tests.support import small_networks
 from tests.support.guest import SCRIPTS, write_plan
 

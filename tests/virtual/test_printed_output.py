@@ -5,8 +5,8 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
+from testbed.commands.templates.generate import copy_algorithm
 from testbed.record.output import OMITTED, read_output
-from testbed.templates.generate import copy_algorithm
 from tests.support.cli import run_without_report
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.usefixtures("kernel")]

@@ -11,7 +11,7 @@ from types import ModuleType
 
 import pytest
 
-from testbed.tools.studies.manual.real_networks import Predictions
+from docs.generators.real_networks import Predictions
 from tests.support.orphans import ROOT
 
 pytestmark = [

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from testbed.analysis.checks.network import find_controller_caveats
-from testbed.emulation.sdn.checks import check_sdn_dependencies
+from testbed.engines.mininet.sdn.checks import check_sdn_dependencies
 from testbed.record import load_results
 from tests.support.cli import run_cli, run_without_report
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from testbed.emulation.sdn.checks import check_sdn_dependencies
-from testbed.emulation.sdn.port_stats import OPENFLOW_SUFFIX
+from testbed.engines.mininet.sdn.checks import check_sdn_dependencies
+from testbed.engines.mininet.sdn.port_stats import OPENFLOW_SUFFIX
 from testbed.network.dynamics import Event
 from testbed.network.model import Channel
 from testbed.record.run_dir import RunDir

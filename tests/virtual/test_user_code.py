@@ -11,7 +11,7 @@ from testbed.engines.sim.engine import SimEngine
 from testbed.engines.virtual.engine import VirtualEngine
 from testbed.record.run_dir import RunDir
 from testbed.runner.loading import read_experiment
-from testbed.runner.staleness import find_pending_runs
+from testbed.runner.reuse.staleness import find_pending_runs
 from testbed.runner.validation.smoke_test import run_smoke_tests
 from tests.support.user_project import (
     DEPENDENCIES,

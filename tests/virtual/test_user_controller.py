@@ -14,7 +14,7 @@ import yaml
 
 from testbed.analysis.comparison import Comparison, summarise_sweep
 from testbed.analysis.figures.sweeps.sweep_curves import compares_controllers, plot_sweep_curves
-from testbed.emulation.sdn.checks import check_sdn_dependencies
+from testbed.engines.mininet.sdn.checks import check_sdn_dependencies
 from testbed.paths import EXPERIMENTS
 from testbed.record import load_results
 from testbed.record.run_dir import RunDir

@@ -49,10 +49,10 @@ from testbed.analysis.text.caption import count_seeds, name_common_task
 from testbed.analysis.text.formatting import capitalise
 from testbed.analysis.text.headline import format_title
 from testbed.analysis.text.scores import describe_held_winner, name_scored_model
-from testbed.atomic_write import write_atomically
 from testbed.network.scaling import scale_network
 from testbed.record.results import Results
 from testbed.spec.engines import ENGINES
+from testbed.system.atomic_write import write_atomically
 
 WIDTH = 12.0
 """Figure width in inches."""

@@ -11,9 +11,9 @@ from pathlib import Path
 import jinja2
 from jinja2.bccache import Bucket, BytecodeCache
 
-from testbed.atomic_write import write_atomically
 from testbed.errors import IncompleteError, UserError
 from testbed.paths import get_cache_dir, restore_ownership
+from testbed.system.atomic_write import write_atomically
 
 
 class TemplateCache(BytecodeCache):

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from importlib.metadata import PackageNotFoundError, version
 
-from testbed.engines.host.checks import Check
-from testbed.engines.host.dependencies import format_install_command
+from testbed.system.checks import Check
+from testbed.system.dependencies import format_install_command
 
 
 def check_mininet() -> Check:
     """Check Mininet by importing it, because the distribution package may lack dependencies."""
     try:
-        import testbed.emulation.mininet_compat  # noqa: F401
+        import testbed.engines.mininet.mininet_compat  # noqa: F401
     except ImportError as error:
         return Check("Mininet", False, str(error), format_install_command())
     try:
@@ -22,7 +22,7 @@ def check_mininet() -> Check:
 
 def check_sdn(optional: bool = True) -> Check:
     """Check the dependencies of SDN forwarding."""
-    from testbed.emulation.sdn.checks import find_missing_dependency
+    from testbed.engines.mininet.sdn.checks import find_missing_dependency
 
     label = 'Open vSwitch and os-ken, for "forwarding: sdn"'
     if missing := find_missing_dependency():

@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from functools import partial
 
 from testbed.compute.service import ComputeService
+from testbed.engines.cleanup import Orphan, clean_up_orphans
 from testbed.engines.emulated.run_process import RunProcess
 from testbed.engines.emulated.service_router import ServiceRouter
 from testbed.engines.emulated.supervisor import SupervisedRun
-from testbed.engines.host.cleanup import Orphan, clean_up_orphans
 from testbed.engines.scheduler import ProgressCallback, WorkItem, schedule_runs
 from testbed.engines.timeout import DEFAULT_TIMEOUT
 from testbed.record.run_dir import RunDir

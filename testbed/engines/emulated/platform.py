@@ -8,11 +8,11 @@ from typing import Any, ClassVar
 
 from testbed.compute.job_channel import JobChannel
 from testbed.compute.shared_memory import Slot
-from testbed.emulation.build import get_namespace_fd
-from testbed.emulation.fidelity import DEFAULT_SETTINGS, ProbeSettings
-from testbed.emulation.namespaces import enter_netns
 from testbed.engines.emulated.context import ComputeProvider
 from testbed.engines.emulated.participants import Child, fork
+from testbed.engines.mininet.build import get_namespace_fd
+from testbed.engines.mininet.fidelity import DEFAULT_SETTINGS, ProbeSettings
+from testbed.engines.mininet.namespaces import enter_netns
 from testbed.network.plan import Plan
 from testbed.node.placement import NodePlacement
 from testbed.node.process.participant import RunContext, run_participant

@@ -8,9 +8,9 @@ from collections.abc import Callable, Collection
 from dataclasses import replace
 from typing import Any
 
-from testbed.emulation.build import update_hosts
-from testbed.emulation.port_counters import PortCounterReader
-from testbed.emulation.shaping import change_link
+from testbed.engines.mininet.build import update_hosts
+from testbed.engines.mininet.port_counters import PortCounterReader
+from testbed.engines.mininet.shaping import change_link
 from testbed.network.model import Link
 from testbed.network.plan import Plan
 from testbed.node.process.journal import Journal

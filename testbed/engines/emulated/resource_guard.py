@@ -10,8 +10,8 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
-from testbed.emulation.shared_resources import ResourceMonitor
 from testbed.engines.emulated.status import RunError
+from testbed.engines.mininet.shared_resources import ResourceMonitor
 
 
 @contextmanager

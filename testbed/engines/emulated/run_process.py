@@ -17,12 +17,12 @@ from typing import Any
 from testbed.compute.service import ServiceHandles
 from testbed.compute.shared_memory import SlotLayout
 from testbed.engines.emulated.status import STATUS_PREFIX
-from testbed.engines.host.workdirs import WorkDir
 from testbed.engines.virtual.sizing import get_message_size
 from testbed.network.plan import Plan
 from testbed.network.planner import plan_changing_network
-from testbed.pidfd import open_exit_fd
 from testbed.spec.run import RunSpec
+from testbed.system.pidfd import open_exit_fd
+from testbed.system.workdirs import WorkDir
 from testbed.usercode.open_log import OpenRecorder
 
 

@@ -12,10 +12,10 @@ from operator import itemgetter
 from typing import Any
 
 from testbed.compute.client import RunObserver
-from testbed.emulation.outages import set_reachable
 from testbed.engines.emulated.participants import STAGE_TIMEOUT, Participants, RunError
 from testbed.engines.emulated.port_monitor import PortRecorder, get_sample_times
 from testbed.engines.emulated.status import report_status
+from testbed.engines.mininet.outages import set_reachable
 from testbed.network.model import Link
 from testbed.network.plan import Plan
 from testbed.node.process.journal import Journal

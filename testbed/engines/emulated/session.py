@@ -16,11 +16,6 @@ from typing import Any, NoReturn
 import numpy as np
 
 from testbed.compute.client import RunObserver
-from testbed.emulation.capture import PacketRecorder
-from testbed.emulation.cross_traffic import BackgroundTraffic
-from testbed.emulation.fidelity import describe_failure, measure_fidelity
-from testbed.emulation.probe import GoodputResult
-from testbed.emulation.shaping import apply_shaping
 from testbed.engines.emulated.context import adopt_variables, build_run_context, warm_up
 from testbed.engines.emulated.participants import STAGE_TIMEOUT, Child, Participants, RunError, fork
 from testbed.engines.emulated.platform import Platform
@@ -29,7 +24,11 @@ from testbed.engines.emulated.resource_guard import guard_resources
 from testbed.engines.emulated.schedule import RunSchedule
 from testbed.engines.emulated.status import report_status
 from testbed.engines.emulated.user_controller import start_user_controller
-from testbed.heap import build_frozen_heap
+from testbed.engines.mininet.capture import PacketRecorder
+from testbed.engines.mininet.cross_traffic import BackgroundTraffic
+from testbed.engines.mininet.fidelity import describe_failure, measure_fidelity
+from testbed.engines.mininet.probe import GoodputResult
+from testbed.engines.mininet.shaping import apply_shaping
 from testbed.network.plan import Plan
 from testbed.node.process.journal import Journal
 from testbed.node.process.participant import Pipes
@@ -37,6 +36,7 @@ from testbed.node.tasks import format_task_error
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import deserialise
+from testbed.system.heap import build_frozen_heap
 
 TRAFFIC_NODE = "background traffic"
 SYN_RETRY_ALLOWANCE = 3.0

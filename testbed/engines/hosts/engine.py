@@ -22,7 +22,6 @@ from testbed.compute.device import list_gpus
 from testbed.compute.service import ComputeService
 from testbed.compute.shared_memory import SlotLayout
 from testbed.engines.emulated.participants import STAGE_TIMEOUT, RunError
-from testbed.engines.host.suspension import format_timeout
 from testbed.engines.hosts.coordinator import Coordinator, Member
 from testbed.engines.hosts.link import Message
 from testbed.engines.hosts.models import ModelCollector, set_interval
@@ -43,6 +42,7 @@ from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import serialise
 from testbed.spec.user_files import build_manifest
+from testbed.system.suspension import format_timeout
 from testbed.usercode.hidden_globals import mask_environment
 from testbed.usercode.loaded_code import write_versions
 from testbed.workload.backends.base import list_slow_imports

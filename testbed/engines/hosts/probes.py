@@ -16,7 +16,7 @@ from pathlib import Path
 from testbed.engines.hosts.profile import Profile
 from testbed.network.model import Tcp
 from testbed.node.wire.tcp_transport import SocketOptionError, configure_socket
-from testbed.slurm import is_in_job
+from testbed.system.slurm import is_in_job
 
 PROBE_TIMEOUT = 10.0
 """Seconds for all connections to one host. They allow for three lost SYN packets."""

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING
 
 from testbed.compute.determinism import NATIVE, get_instruction_set
 from testbed.compute.device import list_gpus
-from testbed.confinement.execution import confine_user_code
 from testbed.engines.hosts.launch import Launch, list_hosts, list_ports
 from testbed.engines.hosts.tls import load_credentials
 from testbed.node.algorithm_loader import find_algorithm
@@ -25,6 +24,7 @@ from testbed.record.provenance.collect import hash_user_files
 from testbed.record.provenance.environment import collect_environment
 from testbed.spec.run import AlgorithmConfig, RunSpec
 from testbed.spec.user_files import list_references
+from testbed.usercode.confinement.execution import confine_user_code
 from testbed.workload.backends.base import list_slow_imports
 from testbed.workload.datasets.registry import get_dataset_digest, get_dataset_info, get_installed_digest
 

@@ -17,7 +17,6 @@ from typing import Any
 
 import numpy as np
 
-from testbed.atomic_write import write_atomically
 from testbed.engines.hosts.coordinator import Member
 from testbed.engines.hosts.node import COUNTS_TABLE
 from testbed.engines.site_records import record_sites
@@ -29,6 +28,7 @@ from testbed.record.run_dir import RunDir
 from testbed.record.tables import TABLES, find_parts, write_rows
 from testbed.spec.run import SILENT, Failure, RunSpec
 from testbed.spec.serialisation import serialise
+from testbed.system.atomic_write import write_atomically
 from testbed.workload.partition.class_counts import count_classes
 
 MAX_UPLOAD_SHARE = 0.05

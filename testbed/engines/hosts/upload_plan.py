@@ -11,7 +11,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from testbed.confinement.execution import confine_user_code
 from testbed.engines.hosts.agent_run import RESERVED_BYTES
 from testbed.engines.hosts.coordinator import Member
 from testbed.engines.hosts.launch import list_hosts
@@ -21,6 +20,7 @@ from testbed.listing import format_count, join_truncated
 from testbed.node.algorithm_loader import find_algorithm
 from testbed.spec.horizon import DEFAULT_EVALUATIONS, TIME_RTOL
 from testbed.spec.run import RunSpec
+from testbed.usercode.confinement.execution import confine_user_code
 from testbed.workload.layout import get_model_bytes
 
 if TYPE_CHECKING:

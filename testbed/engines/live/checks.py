@@ -8,14 +8,14 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from testbed.engines.emulated.checks import check_mininet, check_sdn
-from testbed.engines.host.checks import Check, add_sudo
-from testbed.engines.host.dependencies import check_python, format_invocation
 from testbed.engines.live.docker_checks import IMAGE, check_docker
 from testbed.engines.live.kernel_modules import KernelInfo, get_kernel_info, suggest_module_fix
 from testbed.engines.live.kernel_probe import ProbeError, probe_features
 from testbed.engines.live.run_process import CAPABILITIES, find_missing_capabilities
 from testbed.network.plan import Plan
 from testbed.network.sysctl import ECMP_FIELDS_KEY
+from testbed.system.checks import Check, add_sudo
+from testbed.system.dependencies import check_python, format_invocation
 
 CC_ALGORITHMS = ("cubic", "bbr", "reno", "dctcp")
 KERNEL_FEATURES = {

@@ -10,10 +10,10 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from testbed.engines.host.cleanup import Orphan
-from testbed.engines.host.workdirs import is_locked
+from testbed.engines.cleanup import Orphan
 from testbed.engines.live.docker_checks import TIMEOUT, check_docker
-from testbed.resources import is_container
+from testbed.system.resources import is_container
+from testbed.system.workdirs import is_locked
 
 SOCKET = Path("/var/run/docker.sock")
 """Default address of the Docker daemon."""

@@ -14,7 +14,7 @@ import traceback
 from pathlib import Path
 from typing import NoReturn
 
-from testbed.pidfd import open_exit_fd
+from testbed.system.pidfd import open_exit_fd
 
 
 def main(name: str, workdir: Path, records_dir: Path) -> int:

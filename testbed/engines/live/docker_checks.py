@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from testbed.engines.host.checks import Check, add_sudo
-from testbed.engines.host.dependencies import format_install_command
+from testbed.system.checks import Check, add_sudo
+from testbed.system.dependencies import format_install_command
 
 IMAGE = "wan-testbed"
 """Name of the image built from the project's Dockerfile."""
@@ -58,7 +58,7 @@ def _check_image(docker: Any, client: Any, image: str, optional: bool) -> Check:
     label = f"image {image}, for workers in containers"
     try:
         if image.startswith("/"):
-            from testbed.images.docker_export import import_image  # requires the Docker SDK
+            from testbed.engines.images.docker_export import import_image  # requires the Docker SDK
 
             return Check(label, True, import_image(image), "", optional)
         return Check(label, True, client.images.get(image).short_id, "", optional)

@@ -8,9 +8,9 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 
 from testbed.compute.service import ComputeService
+from testbed.engines.cleanup import Orphan
 from testbed.engines.emulated.engine import EmulationEngine
 from testbed.engines.emulated.run_process import RunProcess
-from testbed.engines.host.cleanup import Orphan
 from testbed.engines.live.cleanup import DockerUnavailableError, find_orphaned_containers
 from testbed.engines.live.run_process import Session
 from testbed.engines.scheduler import WorkItem

@@ -7,8 +7,8 @@ import platform
 from dataclasses import dataclass
 from pathlib import Path
 
-from testbed.engines.host.checks import add_sudo
-from testbed.resources import is_container
+from testbed.system.checks import add_sudo
+from testbed.system.resources import is_container
 
 RED_HAT = {"fedora", "rhel", "centos", "rocky", "almalinux"}
 UNSUPPORTED_HINT = "this kernel was built without it; use --engine virtual, which provides a guest kernel"

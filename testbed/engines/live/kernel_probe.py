@@ -16,10 +16,10 @@ import sys
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from testbed.emulation import filters, netlink
-from testbed.emulation.namespaces import open_current_netns
-from testbed.emulation.netlink import Netlink, pack_attr, pack_string, pack_tcmsg
-from testbed.emulation.queues import QDISCS, encode_fq
+from testbed.engines.mininet import filters, netlink
+from testbed.engines.mininet.namespaces import open_current_netns
+from testbed.engines.mininet.netlink import Netlink, pack_attr, pack_string, pack_tcmsg
+from testbed.engines.mininet.queues import QDISCS, encode_fq
 from testbed.network.model import Channel
 from testbed.network.sysctl import ECMP_FIELDS_KEY
 from testbed.paths import IMPORT_ROOT

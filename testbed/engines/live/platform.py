@@ -16,12 +16,12 @@ from testbed.compute.job_channel import JobChannel
 from testbed.compute.realtime import InlineChannel, RealTimeBackend
 from testbed.compute.shared_memory import Slot, SlotLayout
 from testbed.compute.spool import Spool
-from testbed.emulation import namespaces
-from testbed.emulation.build import build_network, get_namespace_fd
-from testbed.emulation.fidelity import ProbeSettings
 from testbed.engines.emulated.participants import Child, fork
 from testbed.engines.emulated.platform import Platform
 from testbed.engines.live.timing_fidelity import TimingMonitor
+from testbed.engines.mininet import namespaces
+from testbed.engines.mininet.build import build_network, get_namespace_fd
+from testbed.engines.mininet.fidelity import ProbeSettings
 from testbed.network.plan import Plan
 from testbed.node.placement import NodePlacement
 from testbed.node.process.loop import RealTimeLoop

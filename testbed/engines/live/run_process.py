@@ -15,10 +15,10 @@ from testbed.compute.determinism import get_deterministic_env
 from testbed.compute.service import ServiceHandles
 from testbed.compute.shared_memory import SlotLayout
 from testbed.engines.emulated.run_process import RunProcess
-from testbed.engines.host.signals import KILL_WITH_PARENT
 from testbed.network.plan import Plan, remove_unused_netem
 from testbed.network.planner import plan_network
 from testbed.spec.run import RunSpec
+from testbed.system.signals import KILL_WITH_PARENT
 
 CAPABILITIES = {"NET_ADMIN": 12, "SYS_ADMIN": 21}
 """Capabilities required to build networks, with their bit numbers."""

@@ -9,10 +9,10 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any
 
-from testbed.emulation.build import get_namespace_fd
-from testbed.emulation.cross_traffic import BackgroundTraffic
-from testbed.emulation.namespaces import use_netns
-from testbed.emulation.sockets import Connection
+from testbed.engines.mininet.build import get_namespace_fd
+from testbed.engines.mininet.cross_traffic import BackgroundTraffic
+from testbed.engines.mininet.namespaces import use_netns
+from testbed.engines.mininet.sockets import Connection
 from testbed.engines.programs.byte_counters import ByteCounts
 from testbed.spec.run import RunSpec
 

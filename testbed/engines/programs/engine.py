@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from contextlib import nullcontext, suppress
 from pathlib import Path
 
-from testbed.engines.host.workdirs import validate_guest_paths
 from testbed.engines.inputs import describe_inputs
 from testbed.engines.live.engine import lock_host
 from testbed.engines.programs.prepare import prepare_programs
@@ -20,8 +19,9 @@ from testbed.engines.virtual.guest import compile_project
 from testbed.record.progress import Progress, State
 from testbed.record.provenance.environment import collect_environment
 from testbed.record.run_dir import RunDir
-from testbed.resources import count_cpus
 from testbed.spec.run import RunSpec
+from testbed.system.resources import count_cpus
+from testbed.system.workdirs import validate_guest_paths
 
 log = logging.getLogger(__name__)
 

@@ -11,8 +11,8 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from testbed.emulation.build import get_namespace_fd
-from testbed.emulation.namespaces import bind, enter_namespace, isolate_process, join_namespace
+from testbed.engines.mininet.build import get_namespace_fd
+from testbed.engines.mininet.namespaces import bind, enter_namespace, isolate_process, join_namespace
 from testbed.engines.programs.isolation import (
     BOOT_ID,
     NAMESPACE_KINDS,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import os
 
+from testbed.engines.images.image import Image
+from testbed.engines.images.symlinks import which
 from testbed.errors import UserError
-from testbed.images.image import Image
-from testbed.images.symlinks import which
 
 
 def is_local_program(cwd: str, program: str) -> bool:

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from testbed.emulation.namespaces import (
+from testbed.engines.mininet.namespaces import (
     bind,
     enter_namespace,
     enter_netns,

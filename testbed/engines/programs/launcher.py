@@ -17,7 +17,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from testbed.emulation.namespaces import use_pid_namespace
+from testbed.engines.images.symlinks import resolve_in_root, which
+from testbed.engines.mininet.namespaces import use_pid_namespace
 from testbed.engines.programs import host_setup
 from testbed.engines.programs.charging import add_hook_env
 from testbed.engines.programs.host_setup import (
@@ -30,7 +31,6 @@ from testbed.engines.programs.host_setup import (
 )
 from testbed.engines.programs.launch_env import Process
 from testbed.engines.virtual.containers import IMAGE_DIR, get_namespaces, make_chroot_fn
-from testbed.images.symlinks import resolve_in_root, which
 
 LARGE_MODULES = ("numpy", "pandas", "scipy", "sklearn", "torch", "torchvision", "transformers")
 """Modules that are slow to import and do not read the rank or host name at import time."""

@@ -11,10 +11,10 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from testbed.emulation.fidelity import ProbeSettings
-from testbed.emulation.namespaces import bind, mount
 from testbed.engines.emulated.status import RESULTS_DIR, report_failure
 from testbed.engines.live.run_process import Session, build_isolated_command
+from testbed.engines.mininet.fidelity import ProbeSettings
+from testbed.engines.mininet.namespaces import bind, mount
 
 PROBE_SETTINGS = ProbeSettings(num_pings=9, max_seconds=1.0, max_attempts=3)
 

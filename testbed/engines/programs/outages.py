@@ -8,10 +8,10 @@ from collections import deque
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 
-from testbed.emulation.build import get_namespace_fd
-from testbed.emulation.outages import set_reachable
-from testbed.emulation.sockets import Connection, reset_connections
 from testbed.engines.emulated.status import report_status
+from testbed.engines.mininet.build import get_namespace_fd
+from testbed.engines.mininet.outages import set_reachable
+from testbed.engines.mininet.sockets import Connection, reset_connections
 from testbed.engines.programs.conditions import Hosts
 from testbed.engines.programs.host_setup import OUTAGES_DIR, ensure_dir
 from testbed.spec.run import CRASH, PAUSE, SILENT, Failure

@@ -7,6 +7,7 @@ import shutil
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
+from testbed.engines.images.image import Image, prepare_image
 from testbed.engines.programs.extension_cache import get_extension_dir
 from testbed.engines.programs.image import is_local_program, require_program, validate_workdir
 from testbed.engines.programs.launch_env import (
@@ -20,7 +21,6 @@ from testbed.engines.programs.launch_env import (
     build_processes,
 )
 from testbed.errors import UserError
-from testbed.images.image import Image, prepare_image
 from testbed.network.model import Network
 from testbed.spec.run import ProgramSpec, RunSpec
 from testbed.usercode.credentials import MASK, is_digest

@@ -6,10 +6,10 @@ import json
 import os
 from pathlib import Path
 
-from testbed.atomic_write import write_atomically
 from testbed.record.json_file import read_json
 from testbed.record.provenance.opened_files import find_experiment_dir
 from testbed.spec.run import RunSpec
+from testbed.system.atomic_write import write_atomically
 from testbed.usercode.file_kinds import UserFileFilter
 from testbed.usercode.manifest import list_files
 from testbed.usercode.open_log import OpenedFiles, OpenEvent

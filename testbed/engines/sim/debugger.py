@@ -15,8 +15,8 @@ from multiprocessing.connection import Connection
 from types import FrameType
 from typing import Any
 
-from testbed.breakpoints import BreakpointError, DebuggerQuit
 from testbed.record.output import Origin, OutputLog, format_last_output, read_output
+from testbed.system.breakpoints import BreakpointError, DebuggerQuit
 from testbed.usercode.tracebacks import find_user_cause, is_user_file
 
 

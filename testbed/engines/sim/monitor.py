@@ -10,7 +10,7 @@ from typing import Any
 from testbed.api import Vector
 from testbed.compute.inline import InlineBackend
 from testbed.compute.shared_memory import Job
-from testbed.engines.sim.flow_scheduler import FlowScheduler
+from testbed.engines.sim.flow.scheduler import FlowScheduler
 from testbed.engines.sim.paths import PathTable
 from testbed.network.model import Channel, Link, Network
 

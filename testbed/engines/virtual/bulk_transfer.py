@@ -6,10 +6,10 @@ import json
 import sys
 from itertools import count
 
-from testbed.emulation.build import build_network, raise_network_limits
-from testbed.emulation.probe import measure_goodput
-from testbed.emulation.shaping import apply_shaping
 from testbed.engines.emulated.status import report_status
+from testbed.engines.mininet.build import build_network, raise_network_limits
+from testbed.engines.mininet.probe import measure_goodput
+from testbed.engines.mininet.shaping import apply_shaping
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import deserialise
 

@@ -7,8 +7,7 @@ import shutil
 from collections.abc import Sequence
 
 from testbed.compute.shared_memory import SlotLayout
-from testbed.engines.host.workdirs import find_temp_root
-from testbed.engines.memory import estimate_activations, get_footprint, select_sizes
+from testbed.engines.estimates.memory import estimate_activations, get_footprint, select_sizes
 from testbed.engines.scheduler import PROCESS_BYTES, get_num_compute_processes
 from testbed.engines.virtual.guest import compute_node_memory
 from testbed.engines.virtual.sizing import (
@@ -20,9 +19,10 @@ from testbed.engines.virtual.sizing import (
 )
 from testbed.errors import UserError
 from testbed.network.plan import MAX_SITES
-from testbed.resources import count_cpus, get_free_memory
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
+from testbed.system.resources import count_cpus, get_free_memory
+from testbed.system.workdirs import find_temp_root
 from testbed.workload.backends.base import needs_torch, resolve_torch
 from testbed.workload.layout import get_model_bytes
 

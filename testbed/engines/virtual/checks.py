@@ -11,17 +11,17 @@ import sys
 from contextlib import closing, suppress
 from pathlib import Path
 
-from testbed.atomic_write import write_atomically
 from testbed.engines.emulated.checks import check_mininet, check_sdn
-from testbed.engines.host.checks import Check, add_sudo
-from testbed.engines.host.dependencies import check_python
-from testbed.engines.host.workdirs import GuestPathError, find_temp_root, validate_guest_paths
 from testbed.engines.virtual.kernel.configuration import find_missing_options
 from testbed.engines.virtual.kernel.lookup import find_kernel
 from testbed.engines.virtual.kernel.recipe import FRAGMENT, KernelError, require_tools
 from testbed.paths import SETUP_COMMAND, get_cache_dir
 from testbed.record.provenance.environment import read_kernel_banner
-from testbed.resources import is_container
+from testbed.system.atomic_write import write_atomically
+from testbed.system.checks import Check, add_sudo
+from testbed.system.dependencies import check_python
+from testbed.system.resources import is_container
+from testbed.system.workdirs import GuestPathError, find_temp_root, validate_guest_paths
 
 MIN_FREE_SPACE = 512 * 2**20
 """Minimum free bytes for the file that backs guest memory. A small run uses most of this."""

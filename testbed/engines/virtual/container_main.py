@@ -11,12 +11,12 @@ from pathlib import Path
 
 import numpy as np
 
-from testbed.emulation.namespaces import join_namespace, use_pid_namespace
 from testbed.engines.emulated.context import build_run_context, warm_up
 from testbed.engines.emulated.status import RESULTS_DIR
+from testbed.engines.mininet.namespaces import join_namespace, use_pid_namespace
 from testbed.engines.virtual.compute_backend import GuestComputeProvider
 from testbed.node.process.participant import Pipes, run_participant
-from testbed.syscall_batch import SyscallBatch
+from testbed.system.syscall_batch import SyscallBatch
 
 
 def main(path: str) -> None:

@@ -14,8 +14,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, NoReturn
 
-from testbed.emulation.build import get_namespace_fd
-from testbed.emulation.namespaces import (
+from testbed.engines.mininet.build import get_namespace_fd
+from testbed.engines.mininet.namespaces import (
     bind,
     change_root,
     enter_netns,

@@ -9,7 +9,6 @@ from testbed.compute.device import list_gpus
 from testbed.compute.service import ComputeService
 from testbed.engines.emulated.engine import DEFAULT_TIMEOUTS, EmulationEngine, Timeouts
 from testbed.engines.emulated.run_process import RunProcess
-from testbed.engines.host.workdirs import validate_guest_paths
 from testbed.engines.scheduler import ProgressCallback, WorkItem
 from testbed.engines.virtual.capacity import (
     choose_num_jobs,
@@ -20,6 +19,7 @@ from testbed.engines.virtual.cpu_affinity import CoreLease
 from testbed.engines.virtual.guest import Guest, compile_project
 from testbed.engines.virtual.kernel_choice import choose_kernel
 from testbed.spec.run import RunSpec
+from testbed.system.workdirs import validate_guest_paths
 from testbed.workload.backends.base import list_slow_imports
 
 

@@ -21,7 +21,7 @@ from testbed.compute.service import ServiceHandles
 from testbed.compute.shared_memory import SlotLayout
 from testbed.engines.emulated.participants import RunError
 from testbed.engines.emulated.run_process import RunProcess
-from testbed.engines.host.signals import KILL_WITH_PARENT
+from testbed.engines.images.image import prepare_image
 from testbed.engines.virtual.kernel.lookup import supports_large_memory
 from testbed.engines.virtual.probe_cache import RESULT_FILE, CachedProbe
 from testbed.engines.virtual.sizing import (
@@ -32,11 +32,11 @@ from testbed.engines.virtual.sizing import (
     compute_guest_size,
     get_stored_fraction,
 )
-from testbed.images.image import prepare_image
 from testbed.network.plan import Plan
 from testbed.paths import ALGORITHMS, IMPORT_ROOT, PACKAGE
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
+from testbed.system.signals import KILL_WITH_PARENT
 
 MAX_TOTAL_MODEL_BYTES = 500_000_000
 """Model size times the number of workers plus one, in bytes, above which a guest gets `SPARE_MODEL_COPIES`."""

@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from testbed.engines.emulated.status import RESULTS_DIR, report_failure
-from testbed.heap import build_frozen_heap
-from testbed.syscall_batch import SyscallBatch
+from testbed.system.heap import build_frozen_heap
+from testbed.system.syscall_batch import SyscallBatch
 
 MIN_UPTIME = 11.0
 """Seconds of uptime to wait for. Some programs misbehave in the first 10 s, and idle virtual time costs nothing."""
@@ -76,8 +76,8 @@ def _run_probe(config: dict[str, Any]) -> None:
 
 
 def _run_cli(config: dict[str, Any]) -> None:
-    from testbed.emulation.build import raise_network_limits
-    from testbed.emulation.mininet_cli import run_mininet_cli
+    from testbed.engines.mininet.build import raise_network_limits
+    from testbed.engines.mininet.mininet_cli import run_mininet_cli
     from testbed.engines.virtual.pacing import start_pacer
 
     if config["commands"] is not None:  # keep their output apart from the kernel's messages

@@ -18,10 +18,10 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from testbed.compute.client import DOORBELL_DEVICE
-from testbed.emulation import namespaces
-from testbed.emulation.build import get_namespace_fd
-from testbed.emulation.namespaces import bind, bind_read_only, mount, use_pid_namespace
 from testbed.engines.emulated.participants import Child, fork
+from testbed.engines.mininet import namespaces
+from testbed.engines.mininet.build import get_namespace_fd
+from testbed.engines.mininet.namespaces import bind, bind_read_only, mount, use_pid_namespace
 from testbed.node.placement import NodePlacement
 from testbed.node.process.participant import Pipes, RunContext, run_participant
 from testbed.paths import ALGORITHMS, IMPORT_ROOT, PACKAGE

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from testbed.confinement.execution import confine_user_code
 from testbed.engines.virtual.kernel.lookup import find_large_kernel, supports_large_memory
 from testbed.engines.virtual.sizing import MAX_SMALL_SHARED_MEMORY, lay_out_slots
 from testbed.node.algorithm_loader import find_algorithm
 from testbed.node.placement import place_nodes
 from testbed.spec.run import RunSpec
+from testbed.usercode.confinement.execution import confine_user_code
 
 MAX_NODES_PER_HOST = 16
 """A generous bound, with which the algorithm need not be loaded for a small model."""

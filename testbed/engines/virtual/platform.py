@@ -8,9 +8,9 @@ from typing import Any
 from testbed.compute.client import DoorbellChannel, read_host_clock
 from testbed.compute.job_channel import JobChannel
 from testbed.compute.shared_memory import Slot
-from testbed.emulation.build import build_network, raise_network_limits
 from testbed.engines.emulated.participants import Child
 from testbed.engines.emulated.platform import Platform
+from testbed.engines.mininet.build import build_network, raise_network_limits
 from testbed.engines.virtual.compute_backend import GuestComputeProvider
 from testbed.engines.virtual.container_workers import start_workers
 from testbed.engines.virtual.installed_containers import InstalledContainers

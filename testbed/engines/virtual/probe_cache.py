@@ -12,13 +12,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from testbed.atomic_write import write_atomically
-from testbed.emulation.probe import GoodputResult, estimate_transfer_size, select_bottleneck_pairs
+from testbed.engines.mininet.probe import GoodputResult, estimate_transfer_size, select_bottleneck_pairs
 from testbed.network.plan import Plan
 from testbed.network.planner import plan_probed_network
 from testbed.paths import PACKAGE, get_cache_dir
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import deserialise, serialise
+from testbed.system.atomic_write import write_atomically
 
 MIN_CACHED_BYTES = 400_000_000
 """Total size of the transfers from which they are made in a separate guest."""
@@ -59,6 +59,6 @@ class CachedProbe:
     def _get_path(self) -> Path:
         """Return the cache file, which depends on the network, the kernel and the code that measures them."""
         digest = hashlib.sha256(json.dumps(self.config).encode())
-        for file in (self._kernel, *sorted((PACKAGE / "emulation").rglob("*.py"))):
+        for file in (self._kernel, *sorted((PACKAGE / "engines" / "mininet").rglob("*.py"))):
             digest.update(file.read_bytes())
         return get_cache_dir() / "probes" / f"{digest.hexdigest()[:32]}.json"

@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from testbed.emulation.build import build_network, raise_network_limits
-from testbed.emulation.probe import measure_goodput
-from testbed.emulation.shaping import apply_shaping
 from testbed.engines.emulated.status import RESULTS_DIR, report_status
+from testbed.engines.mininet.build import build_network, raise_network_limits
+from testbed.engines.mininet.probe import measure_goodput
+from testbed.engines.mininet.shaping import apply_shaping
 from testbed.engines.virtual.reproducibility import align_clock_and_rng
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import deserialise, serialise

@@ -19,7 +19,7 @@ import time
 from typing import Any
 
 from testbed.node.process.private_clock import read_shared_clock
-from testbed.syscall_batch import CLOCK_GETTIME, EPOLL_PWAIT2, SyscallBatch
+from testbed.system.syscall_batch import CLOCK_GETTIME, EPOLL_PWAIT2, SyscallBatch
 
 _EVENT = struct.Struct("=Ii4x")  # struct epoll_event, packed on x86-64; Python sets only 32 bits of its data
 _MAX_EVENTS = 256

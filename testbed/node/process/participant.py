@@ -16,7 +16,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from testbed.breakpoints import reject_breakpoints
 from testbed.compute.backend import ComputeBackend
 from testbed.compute.shared_memory import Slot
 from testbed.network.last_frame import SlowPaths
@@ -33,6 +32,7 @@ from testbed.node.wire.tcp_info import TcpStats
 from testbed.node.wire.tcp_transport import TcpTransport
 from testbed.record.output import Origin, OutputLog, capture_output
 from testbed.spec.run import RunSpec
+from testbed.system.breakpoints import reject_breakpoints
 
 LIMIT_REACHED = "limit_reached"
 """State reported when the run reaches its round or sample limit."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 import ctypes
 import time
 
-from testbed.syscall_batch import CLOCK_GETTIME, SyscallBatch
+from testbed.system.syscall_batch import CLOCK_GETTIME, SyscallBatch
 
 STEP_NS = 1000
 """Nanoseconds by which two reads differ at least. This is the resolution of `datetime`."""

@@ -11,7 +11,7 @@ from testbed.api import PeerLostError
 from testbed.node.wire.receiver import LINGER_RESET, SizePredictor
 from testbed.node.wire.tcp_info import TcpStats, read_tcp_stats
 from testbed.node.wire.wire_format import SHORT, Frame, pack
-from testbed.padding import make_padding
+from testbed.system.padding import make_padding
 
 TCP_NOTSENT_LOWAT = 25
 MAX_IOVECS = 1000

@@ -10,9 +10,9 @@ from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
 
-from testbed.atomic_write import write_atomically
 from testbed.record.json_file import read_json
 from testbed.spec.run import AlgorithmConfig, RunSpec
+from testbed.system.atomic_write import write_atomically
 
 FILE = "display_names.json"
 

@@ -7,12 +7,12 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from testbed.atomic_write import write_atomically
 from testbed.record.caveat import Caveat
 from testbed.record.json_file import read_json
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import FlowModel, RunSpec
 from testbed.spec.serialisation import deserialise, serialise
+from testbed.system.atomic_write import write_atomically
 
 FILE = "scale_error.json"
 TOLERANCE = 0.1

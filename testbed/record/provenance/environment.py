@@ -13,10 +13,10 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Any
 
-from testbed.kernel_trailer import read_base_digest
 from testbed.paths import ALGORITHMS, PACKAGE
 from testbed.record.revisions import FLOW_MODEL, PARSER, get_revision, list_components
 from testbed.spec.run import AlgorithmConfig, RunSpec
+from testbed.system.kernel_trailer import read_base_digest
 from testbed.version import version as project_version
 
 _PACKAGES = ("torch", "numpy", "scipy", "mininet", "scikit-learn", "pandas", "pyarrow", "os-ken")

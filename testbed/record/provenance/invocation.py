@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from testbed.atomic_write import write_atomically
 from testbed.record.json_file import read_json
 from testbed.spec.loader.masked_settings import mask_command
+from testbed.system.atomic_write import write_atomically
 
 FILE = "invocation.json"
 

@@ -9,9 +9,9 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from testbed.atomic_write import write_atomically
 from testbed.record.json_file import read_json
 from testbed.spec.serialisation import deserialise, serialise
+from testbed.system.atomic_write import write_atomically
 from testbed.usercode.inputs.listings import Listing
 
 LISTINGS_FILE = "listings.json"

@@ -14,7 +14,6 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from testbed.atomic_write import write_atomically
 from testbed.paths import ALGORITHMS
 from testbed.record.provenance.input_files import drop_outputs
 from testbed.record.provenance.listed_dirs import locate_path, write_listings
@@ -22,6 +21,7 @@ from testbed.record.provenance.masked_source import read_masked_source
 from testbed.record.provenance.user_code import list_source_copies, name_source_copy
 from testbed.spec.run import RunSpec
 from testbed.spec.user_files import CHECKPOINT, DATA, PROGRAM, list_role_dirs
+from testbed.system.atomic_write import write_atomically
 from testbed.usercode.ast_digest import DIGEST_LENGTH
 from testbed.usercode.file_kinds import UserFileFilter, is_saved_model, is_source_code
 from testbed.usercode.file_references import get_file_stamp

@@ -10,7 +10,6 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from testbed.atomic_write import write_atomically
 from testbed.listing import join_truncated
 from testbed.paths import ALGORITHMS
 from testbed.record.json_file import read_json
@@ -19,6 +18,7 @@ from testbed.record.provenance.opened_files import MORE_INPUTS_FILE, OUTPUTS_KEY
 from testbed.spec.run import RunSpec
 from testbed.spec.table_reference import TableReference, is_table
 from testbed.spec.user_files import PROGRAM, list_role_dirs
+from testbed.system.atomic_write import write_atomically
 from testbed.usercode.file_kinds import UserFileFilter, is_saved_model
 from testbed.usercode.file_references import get_file_stamp
 from testbed.usercode.inputs.variables import rehash_variables

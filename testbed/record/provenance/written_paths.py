@@ -9,9 +9,9 @@ import json
 import os
 from pathlib import Path
 
-from testbed.atomic_write import write_atomically
 from testbed.record.json_file import read_json
 from testbed.record.output import FILES_DIR
+from testbed.system.atomic_write import write_atomically
 
 FILE = "written_paths.json"
 

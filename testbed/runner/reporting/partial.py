@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from testbed.paths import format_command, strip_installation
 from testbed.record.caveat import PARTIAL, Caveat
 from testbed.runner.loading import match_stored_axes, select_configs
+from testbed.runner.reuse.selection import count_other_runs
 from testbed.runner.run_command import RunCommand, shorten_path
-from testbed.runner.selection import count_other_runs
 
 if TYPE_CHECKING:
     from testbed.spec.loader.sweep import Sweep

@@ -16,7 +16,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
 from testbed.analysis.outputs import Outputs
-from testbed.atomic_write import write_atomically
 from testbed.errors import IncompleteError, UserError
 from testbed.paths import PACKAGE, get_cache_dir
 from testbed.record.annotations.files import hash_annotations
@@ -24,6 +23,7 @@ from testbed.record.annotations.selection import list_config_dirs
 from testbed.record.provenance.environment import hash_package
 from testbed.record.run_dir import LOCK_FILE
 from testbed.runner.reporting.comparison import REPORT_FILE, DirectoryComparison, ExperimentComparison
+from testbed.system.atomic_write import write_atomically
 
 if TYPE_CHECKING:
     from testbed.analysis.report.section import SectionBuilder

@@ -11,10 +11,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from testbed.atomic_write import write_atomically
 from testbed.record.annotations.learning_rates import RATES_FILE, SPACES_KEY, TRIALS_FILE, TUNING_FILE
 from testbed.record.annotations.search_edges import EDGES_KEY
 from testbed.record.json_file import read_json
+from testbed.system.atomic_write import write_atomically
 
 COLUMNS = (
     "experiment", "algorithm", "settings", "time", "time_limit", "score", "diverged", "selected", "directory",

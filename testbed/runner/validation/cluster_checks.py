@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from testbed.runner.staleness import warn_once
-from testbed.slurm import SLURM, format_submission, list_node_cpus
+from testbed.runner.reuse.staleness import warn_once
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
+from testbed.system.slurm import SLURM, format_submission, list_node_cpus
 
 
 def check_job(address: str) -> None:
     """Raise UserError if a Slurm job's workers are requested outside a job."""
     if address == SLURM:
-        from testbed.cluster.validation import require_job
+        from testbed.runner.cluster.validation import require_job
 
         require_job()
 
@@ -21,7 +21,7 @@ def check_job(address: str) -> None:
 def check_cluster(address: str, runs: Sequence[RunSpec]) -> None:
     """Raise UserError if a cluster is requested for runs that it cannot reproduce, and warn if a job needs one."""
     if address:
-        from testbed.cluster.validation import require_reproducible
+        from testbed.runner.cluster.validation import require_reproducible
 
         require_reproducible(address, runs)
         return

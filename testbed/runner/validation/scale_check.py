@@ -12,7 +12,6 @@ from dataclasses import replace
 from pathlib import Path
 from random import Random
 
-from testbed.confinement.execution import run_confined
 from testbed.record.annotations.scale_error import (
     ScaleEstimate,
     format_scale_warning,
@@ -26,6 +25,7 @@ from testbed.record.revisions import FLOW_CONGESTION, FLOW_MODEL, get_revision
 from testbed.spec.loader.expand import expand
 from testbed.spec.loader.sweep import Sweep
 from testbed.spec.run import RunSpec
+from testbed.usercode.confinement.execution import run_confined
 
 log = logging.getLogger(__name__)
 MAX_PREVIEWS = 12

@@ -8,9 +8,9 @@ import tempfile
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from testbed.confinement.execution import run_confined
-from testbed.engines.host.standby import has_standby
+from testbed.engines.sim.startup.standby import has_standby
 from testbed.errors import UserError
+from testbed.usercode.confinement.execution import run_confined
 from testbed.usercode.search import build_child_env
 
 if TYPE_CHECKING:

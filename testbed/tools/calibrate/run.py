@@ -13,9 +13,9 @@ from testbed.record.run_dir import lock_experiment
 from testbed.runner.events import Listener
 from testbed.runner.executor import LocalExecutor, complete_swaps, execute_batch
 from testbed.runner.loading import read_experiment, require_single
-from testbed.runner.reporting.finished_runs import list_expected_runs
 from testbed.runner.reporting.stored_runs import log_incomplete_runs
-from testbed.runner.staleness import find_pending_runs
+from testbed.runner.reuse.finished_runs import list_expected_runs
+from testbed.runner.reuse.staleness import find_pending_runs
 from testbed.runner.tuner.tuning import apply_tuning
 from testbed.runner.validation.smoke_test import run_smoke_tests
 from testbed.spec.run import RunSpec

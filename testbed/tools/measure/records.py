@@ -10,8 +10,8 @@ from typing import TypeAlias
 
 from pydantic import BaseModel, ValidationError
 
-from testbed.atomic_write import write_atomically
 from testbed.errors import UserError, convert_write_errors
+from testbed.system.atomic_write import write_atomically
 
 Pair: TypeAlias = tuple[str, str]
 """The names of a sending and a receiving host."""

@@ -6,8 +6,8 @@ import logging
 from collections.abc import Sequence
 
 from testbed.analysis.quantities import format_volume
-from testbed.atomic_write import write_atomically
 from testbed.errors import IncompleteError, UserError, convert_write_errors
+from testbed.system.atomic_write import write_atomically
 from testbed.terminal.console import echo, echo_unwrapped
 from testbed.tools.measure.caveats import are_tests_conclusive, iter_warnings
 from testbed.tools.measure.fit import FittedNetwork

@@ -1,5 +1,4 @@
 """Studies across experiments. Start with `advice.py`, `atlas.py`, `claims.py` or `gallery.py`, one for each command.
 
-pages/   their Markdown pages
-manual/  the manual's tables of published results
+pages/  their Markdown pages
 """

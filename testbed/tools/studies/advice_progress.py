@@ -10,7 +10,7 @@ from threading import Lock
 from typing import TYPE_CHECKING
 
 from testbed.analysis.quantities import format_duration
-from testbed.engines.runtime_estimate import STARTUP_TIME, estimate_makespan, estimate_runtime
+from testbed.engines.estimates.runtime_estimate import STARTUP_TIME, estimate_makespan, estimate_runtime
 from testbed.runner.events import Batch, Listener, ProgressCallback
 from testbed.runner.tuner.tuning_trials import HORIZON_FRACTIONS
 

@@ -9,16 +9,16 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from testbed.atomic_write import write_atomically
 from testbed.errors import UserError, convert_write_errors
 from testbed.paths import PROJECT
 from testbed.record.progress_file import FILE, read_report
 from testbed.record.run_dir import RunDir
 from testbed.runner.loading import build_no_results_error, format_run_command
-from testbed.runner.reporting.finished_runs import list_provenance_warnings, load_complete_results, update_targets
-from testbed.runner.staleness import find_pending_runs
+from testbed.runner.reuse.finished_runs import list_provenance_warnings, load_complete_results, update_targets
+from testbed.runner.reuse.staleness import find_pending_runs
 from testbed.runner.tuner.tuning import apply_tuning, list_trials
 from testbed.spec.spec_yaml import write_spec_yaml
+from testbed.system.atomic_write import write_atomically
 
 if TYPE_CHECKING:
     from testbed.spec.loader.sweep import Sweep

@@ -21,7 +21,6 @@ from pydantic import ConfigDict, TypeAdapter
 
 from testbed.analysis.checks.summaries import restore_caveats
 from testbed.analysis.sweep import SweepSummary
-from testbed.atomic_write import write_atomically
 from testbed.engines.virtual.kernel.lookup import read_metadata
 from testbed.engines.virtual.kernel.recipe import compute_guest_digest
 from testbed.errors import UserError
@@ -30,7 +29,7 @@ from testbed.record.json_file import read_json
 from testbed.record.revisions import REVISION_LOG, get_revision, list_components
 from testbed.record.run_dir import RunDir
 from testbed.runner.loading import read_experiment
-from testbed.runner.reporting.finished_runs import load_complete_results
+from testbed.runner.reuse.finished_runs import load_complete_results
 from testbed.runner.tuner.tuning import apply_tuning, list_trials
 from testbed.spec.hidden_values import mask_hidden_values
 from testbed.spec.loader.expand import expand
@@ -38,6 +37,7 @@ from testbed.spec.loader.experiment import Experiment
 from testbed.spec.loader.sweep import Sweep
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import serialise
+from testbed.system.atomic_write import write_atomically
 from testbed.tools.studies.common import summarise_study
 from testbed.tools.studies.trajectories import describe_software, hash_trajectories
 

@@ -18,7 +18,6 @@ import numpy as np
 import pandas as pd
 
 from testbed.analysis.bottleneck.port_states import drop_repeated_readings
-from testbed.atomic_write import replace_atomically
 from testbed.record.json_file import read_json
 from testbed.record.results import read_table
 from testbed.record.run_dir import RunDir
@@ -26,6 +25,7 @@ from testbed.record.tables import MEAN
 from testbed.spec.metric import METRICS, Metric
 from testbed.spec.run import RunSpec
 from testbed.spec.spec_yaml import read_spec_yaml
+from testbed.system.atomic_write import replace_atomically
 from testbed.tools.trace.format import Tracks, format_event
 from testbed.tools.trace.nodes import emit_node_events
 from testbed.tools.trace.outages import emit_failure_events

@@ -27,7 +27,7 @@ class Tracker:
     def require_packages(self) -> None:
         """Raise UserError if a package is missing."""
         if any(find_spec(package) is None for package in self.packages):
-            from testbed.engines.host.dependencies import format_install_command
+            from testbed.system.dependencies import format_install_command
 
             command = format_install_command(self.requirement)
             raise UserError(f"--to {self.name} needs {self.requirement}; install it with: {command}")

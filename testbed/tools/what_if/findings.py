@@ -12,7 +12,6 @@ from typing import Literal, TypeAlias
 import pandas as pd
 
 from testbed.analysis.measures.inference.speedup import Speedup
-from testbed.atomic_write import write_atomically
 from testbed.record.json_file import read_json
 from testbed.record.provenance.collect import diff_provenance
 from testbed.record.provenance.cpu_types import align_cpu_type
@@ -23,6 +22,7 @@ from testbed.record.symlinks import is_inside
 from testbed.spec.parsing.yaml_loader import parse_yaml
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import deserialise, serialise
+from testbed.system.atomic_write import write_atomically
 
 SUFFIX = "-what-if"
 """Suffix of the results directory, after the experiment's name."""

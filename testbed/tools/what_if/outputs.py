@@ -7,7 +7,6 @@ from pathlib import Path
 
 from testbed.analysis.exports import escape_formulas
 from testbed.analysis.figures.comparison import save_figure
-from testbed.atomic_write import write_atomically
 from testbed.errors import UserError, convert_write_errors
 from testbed.paths import restore_ownership
 from testbed.runner.reporting.comparison import REPORT_FILE, WRITE_HINT, write_report
@@ -15,6 +14,7 @@ from testbed.runner.reporting.report_cache import reuse_outputs, update_report
 from testbed.runner.reporting.stored_runs import compare_experiment
 from testbed.spec.engines import ENGINES
 from testbed.spec.loader.sweep import Sweep
+from testbed.system.atomic_write import write_atomically
 from testbed.tools.what_if.figure import plot_gains
 from testbed.tools.what_if.findings import SUFFIX, Findings, read_findings, write_findings
 from testbed.tools.what_if.report import build_section

@@ -1,4 +1,1 @@
-"""Gradients and predictions from PyTorch or NumPy. Start with `base.py`.
-
-`pytorch.py` adapts a module, and `step.py` defines how it is called and scored.
-"""
+"""Gradients and predictions from PyTorch or NumPy. Start with `base.py`; `pytorch.py` adapts a module."""

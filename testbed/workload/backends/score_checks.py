@@ -11,22 +11,22 @@ import numpy as np
 import torch
 
 from testbed.usercode.errors import UserCodeError
-from testbed.workload.backends.calling import is_scripted
-from testbed.workload.backends.criterion import Prediction, Task
-from testbed.workload.backends.cross_entropy import CrossEntropyCall, record_cross_entropy
-from testbed.workload.backends.observation import (
+from testbed.workload.backends.pytorch import BatchScores, TorchBackend
+from testbed.workload.batch_reader import BatchReader
+from testbed.workload.rescorings import Rescoring
+from testbed.workload.seeding import seed_global_rngs
+from testbed.workload.steps.calling import is_scripted
+from testbed.workload.steps.criterion import Prediction, Task
+from testbed.workload.steps.cross_entropy import CrossEntropyCall, record_cross_entropy
+from testbed.workload.steps.observation import (
     NUM_TRIALS,
     copy_batch,
     have_equal_values,
     list_tensors,
     perturb_parameters,
 )
-from testbed.workload.backends.pytorch import BatchScores, TorchBackend
-from testbed.workload.backends.step import Batch, Step
-from testbed.workload.backends.user_step import UserStep
-from testbed.workload.batch_reader import BatchReader
-from testbed.workload.rescorings import Rescoring
-from testbed.workload.seeding import seed_global_rngs
+from testbed.workload.steps.step import Batch, Step
+from testbed.workload.steps.user_step import UserStep
 
 NUM_MASK_TRIALS = 3
 MASK_NOISE_SCALE = 0.5

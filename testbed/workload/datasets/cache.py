@@ -11,9 +11,9 @@ from typing import IO, Any, cast
 
 import numpy as np
 
-from testbed.atomic_write import replace_atomically, write_atomically
-from testbed.locks import lock_file
 from testbed.paths import get_cache_dir
+from testbed.system.atomic_write import replace_atomically, write_atomically
+from testbed.system.locks import lock_file
 from testbed.workload.datasets.base import Array, DatasetError
 
 METADATA_FILE = "facts.json"

@@ -12,8 +12,8 @@ from typing import Any
 
 import numpy as np
 
-from testbed.downloads.files import DownloadError, download_file
-from testbed.downloads.progress import show_progress
+from testbed.system.downloads.files import DownloadError, download_file
+from testbed.system.downloads.progress import show_progress
 from testbed.workload.datasets.archive import verify_checksum
 from testbed.workload.datasets.base import Array, Dataset
 from testbed.workload.datasets.download import DatasetInstaller

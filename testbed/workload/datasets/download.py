@@ -11,9 +11,9 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from testbed.downloads.progress import show_status
-from testbed.locks import try_lock_file
 from testbed.paths import format_command, get_cache_dir, strip_installation
+from testbed.system.downloads.progress import show_status
+from testbed.system.locks import try_lock_file
 from testbed.workload.datasets.base import Array, DatasetError
 from testbed.workload.datasets.cache import (
     check_cache,

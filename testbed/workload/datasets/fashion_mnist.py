@@ -8,9 +8,9 @@ from typing import Any
 
 import numpy as np
 
-from testbed.downloads.debian import extract_files, open_mirror
-from testbed.downloads.files import DownloadError, download_from_mirrors, hash_gunzipped, select_mirrors
-from testbed.downloads.progress import show_progress
+from testbed.system.downloads.debian import extract_files, open_mirror
+from testbed.system.downloads.files import DownloadError, download_from_mirrors, hash_gunzipped, select_mirrors
+from testbed.system.downloads.progress import show_progress
 from testbed.workload.datasets.base import Array, Dataset
 from testbed.workload.datasets.download import DatasetInstaller
 from testbed.workload.datasets.idx import IDX_NAMES, load_idx_dataset, read_verified_files

@@ -6,8 +6,8 @@ import shutil
 from pathlib import Path
 from typing import Any
 
-from testbed.downloads.files import DownloadError, download_from_mirrors, select_mirrors
-from testbed.downloads.progress import show_progress
+from testbed.system.downloads.files import DownloadError, download_from_mirrors, select_mirrors
+from testbed.system.downloads.progress import show_progress
 from testbed.workload.datasets.base import Array, Dataset
 from testbed.workload.datasets.download import DatasetInstaller, run_downloader
 from testbed.workload.datasets.idx import read_verified_files

@@ -17,7 +17,7 @@ from testbed.spec.run import Workload
 from testbed.spec.training import MUON, OWN_OPTIMISER, TORCH_OPTIMISERS
 from testbed.usercode.errors import UserCodeError, format_call_error
 from testbed.usercode.loader import load_function
-from testbed.workload.backends.lightning_trainer import Configuration, OptimiserError
+from testbed.workload.steps.lightning_trainer import Configuration, OptimiserError
 
 ADAMW_LR = 1e-3
 """Default rate of the tensors that Muon leaves to AdamW, which is PyTorch's default for AdamW."""

@@ -13,9 +13,9 @@ from typing import Any
 import torch
 from torch import nn
 
-from testbed.workload.backends.cross_entropy import run_eagerly
-from testbed.workload.backends.observation import copy_batch
 from testbed.workload.backends.pytorch import TorchBackend
+from testbed.workload.steps.cross_entropy import run_eagerly
+from testbed.workload.steps.observation import copy_batch
 
 _PRODUCT = re.compile(r"^(Add|Badd)?(B?mm|mv)|matmul|linear|rnn|lstm", re.IGNORECASE)
 """Names of the nodes that multiply by a matrix."""

@@ -16,11 +16,11 @@ from typing import Any
 import torch
 
 from testbed.usercode.errors import UserCodeError
-from testbed.workload.backends.lightning import LightningStep, SkippedBatch
-from testbed.workload.backends.lightning_methods import overrides
-from testbed.workload.backends.observation import copy_batch
 from testbed.workload.backends.pytorch import TorchBackend
 from testbed.workload.seeding import seed_global_rngs
+from testbed.workload.steps.lightning import LightningStep, SkippedBatch
+from testbed.workload.steps.lightning_methods import overrides
+from testbed.workload.steps.observation import copy_batch
 from testbed.workload.torch_optim.factory import list_groups
 
 _SET_UP = ("setup", "configure_model", "on_fit_start", "on_train_start")

@@ -17,7 +17,7 @@ from torch.optim.lr_scheduler import OneCycleLR
 from testbed.spec.run import Workload
 from testbed.spec.training import OWN_OPTIMISER
 from testbed.usercode.errors import UserCodeError
-from testbed.workload.backends.lightning_trainer import Configuration, SchedulerConfig
+from testbed.workload.steps.lightning_trainer import Configuration, SchedulerConfig
 from testbed.workload.torch_optim.factory import attribute_errors, list_groups
 
 MIN_FACTOR = 1e-12

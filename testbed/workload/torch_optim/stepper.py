@@ -13,9 +13,9 @@ from torch.optim import Optimizer
 
 from testbed.api import Vector
 from testbed.spec.run import Workload
-from testbed.workload.backends.lightning_trainer import OptimiserError
 from testbed.workload.backends.pytorch import USED_MARK, TorchBackend
 from testbed.workload.seeding import seed_global_rngs
+from testbed.workload.steps.lightning_trainer import OptimiserError
 from testbed.workload.torch_optim.factory import attribute_errors, configure, list_groups
 from testbed.workload.torch_optim.handle import State
 from testbed.workload.torch_optim.packing import Packer

@@ -11,21 +11,21 @@ from dataclasses import replace
 import numpy as np
 
 from testbed.api import Vector
-from testbed.breakpoints import skip_breakpoints
-from testbed.confinement.execution import call_confined
 from testbed.listing import format_count, join_names
 from testbed.spec.run import Workload
 from testbed.spec.training import MUON, OWN_OPTIMISER, TrainingReport, TrainingTraits
+from testbed.system.breakpoints import skip_breakpoints
+from testbed.usercode.confinement.execution import call_confined
 from testbed.usercode.errors import UserCodeError
 from testbed.usercode.loader import observe
-from testbed.workload.backends.cross_entropy import run_eagerly
-from testbed.workload.backends.lightning import LightningStep, SkippedBatch
-from testbed.workload.backends.lightning_trainer import LENGTH_ATTRIBUTES, Configuration, OptimiserError
-from testbed.workload.backends.observation import preserve_parameters
 from testbed.workload.backends.pytorch import TorchBackend
 from testbed.workload.batch_reader import BatchReader
 from testbed.workload.datasets.registry import load_dataset
 from testbed.workload.seeding import list_changed_rngs, seed_global_rngs
+from testbed.workload.steps.cross_entropy import run_eagerly
+from testbed.workload.steps.lightning import LightningStep, SkippedBatch
+from testbed.workload.steps.lightning_trainer import LENGTH_ATTRIBUTES, Configuration, OptimiserError
+from testbed.workload.steps.observation import preserve_parameters
 from testbed.workload.task import resolve_task
 from testbed.workload.torch_optim.factory import (
     configure,

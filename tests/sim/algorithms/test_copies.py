@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from testbed.commands.templates.generate import copy_algorithm
 from testbed.compute.snapshot import Snapshot
 from testbed.engines.sim.simulate import simulate
 from testbed.errors import UserError
@@ -16,7 +17,6 @@ from testbed.record.spec_diff import diff_specs
 from testbed.runner.loading import read_experiment
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.run import RunSpec
-from testbed.templates.generate import copy_algorithm
 from testbed.workload.objective import Objective
 from tests.support.cli import run_cli
 

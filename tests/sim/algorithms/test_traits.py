@@ -17,6 +17,7 @@ from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.validity.observed_traits import observe_traits
 from testbed.analysis.preview import PlannedComparison, WorkloadPreview
 from testbed.api import Traits
+from testbed.commands.templates.builtin_copy import render_modules
 from testbed.errors import UserError
 from testbed.record.results import load
 from testbed.record.spec_diff import diff_specs
@@ -29,7 +30,6 @@ from testbed.spec.note_names import WEIGHTED
 from testbed.spec.parsing.yaml_loader import Document
 from testbed.spec.run import AlgorithmConfig, RunSpec
 from testbed.spec.serialisation import deserialise, serialise
-from testbed.templates.builtin_copy import render_modules
 from tests.support import heterogeneous
 from tests.support.cli import call_without_report
 from tests.support.quadratic import WORKLOAD, Quadratic, load_builtin

@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.host.suspension import SuspensionDetector, pause_for_user
 from testbed.record.output import read_output
+from testbed.system.suspension import SuspensionDetector, pause_for_user
 from tests.support.cli import TIMEOUT, run_without_report
 from tests.support.orphans import ROOT
 

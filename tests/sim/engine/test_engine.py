@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from testbed.engines.sim.engine import SimEngine
-from testbed.engines.sim.forkserver import MP_CONTEXT, start_server
+from testbed.engines.sim.startup.forkserver import MP_CONTEXT, start_server
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import TABLES

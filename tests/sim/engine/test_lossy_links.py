@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from testbed.api import Algorithm, Node, NoHyper
-from testbed.engines.sim.tcp.losses import TICK
+from testbed.engines.sim.flow.tcp.losses import TICK
 from testbed.engines.sim.trial import trial
 from testbed.network.dynamics import Event
 from testbed.network.model import Channel, Network, Tcp

@@ -9,17 +9,17 @@ from typing import Any
 
 import pytest
 
-from testbed import resources
 from testbed.engines.inputs import describe_inputs
 from testbed.engines.scheduler import get_num_compute_processes
 from testbed.engines.sim import process
-from testbed.engines.sim.forkserver import MP_CONTEXT
+from testbed.engines.sim.startup.forkserver import MP_CONTEXT
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import TABLES
 from testbed.runner.events import Listener
 from testbed.runner.executor import LocalExecutor, execute_batch
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmConfig, Compute, TorchConfig, Workload
+from testbed.system import resources
 from tests.support.small_runs import make_small_run
 from tests.support.timeout import TIMEOUT
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.sim.libraries import list_libraries
+from testbed.engines.sim.startup.libraries import list_libraries
 from testbed.runner.loading import read_experiment
 from testbed.runner.shared_imports import can_share_numpy
 from tests.support.orphans import ROOT
@@ -70,7 +70,7 @@ import sys
 {preamble}
 from testbed import cli
 from testbed.commands import run
-from testbed.engines.host.standby import has_standby
+from testbed.engines.sim.startup.standby import has_standby
 
 share = run.share_imports
 

@@ -11,9 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from testbed import resources
-from testbed.engines.host import dependencies
 from testbed.engines.virtual.capacity import get_max_workers
+from testbed.system import dependencies, resources
 from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.exhaustive

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from testbed.commands.templates.generate import Scaffold, TemplateError, copy_experiment, create_algorithm
 from testbed.node.algorithm_loader import load_algorithm_file
 from testbed.runner.loading import read_experiment
-from testbed.templates.generate import Scaffold, TemplateError, copy_experiment, create_algorithm
 from tests.support.cli import run_cli
 
 pytestmark = pytest.mark.exhaustive

@@ -10,8 +10,8 @@ from pathlib import Path
 import pyarrow.parquet as pq
 import pytest
 
-from testbed.cluster.validation import require_reproducible
 from testbed.errors import UserError
+from testbed.runner.cluster.validation import require_reproducible
 from testbed.runner.loading import read_experiment
 from testbed.spec.parsing.diagnostics import SpecError
 from tests.support.cli import print_comparison, run_cli, run_without_report

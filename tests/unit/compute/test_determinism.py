@@ -14,13 +14,13 @@ from pathlib import Path
 import pytest
 import torch
 
-from testbed.cluster.fingerprint import NUMERICS_KEY, find_mismatch
 from testbed.compute.determinism import DETERMINISTIC_ENV
 from testbed.engines.inputs import describe_inputs
 from testbed.network.model import Channel, Tcp
 from testbed.network.presets import star
 from testbed.record.provenance.pooling import FinishedRun, diff_shared_code, find_pooling_conflict
 from testbed.record.run_dir import RunDir
+from testbed.runner.cluster.fingerprint import NUMERICS_KEY, find_mismatch
 from testbed.runner.executor import LocalExecutor
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmConfig, Compute, ProgramSpec, RunSpec, TorchConfig, Workload

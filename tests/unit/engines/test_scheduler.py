@@ -95,7 +95,7 @@ def test_slow_call_does_not_make_a_later_run_negative(
     """Blocking for 11 s looks like a suspension, which must not be deducted from a run that starts afterwards."""
     clock, elapsed = [0.0], []
     monkeypatch.setattr(time, "monotonic", lambda: clock[0])
-    monkeypatch.setattr("testbed.engines.host.suspension._read_runnable_time", lambda: 0.0)
+    monkeypatch.setattr("testbed.system.suspension._read_runnable_time", lambda: 0.0)
 
     class SlowRun(FakeRun):
         def start(self) -> None:

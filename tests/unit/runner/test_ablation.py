@@ -8,12 +8,12 @@ import pytest
 
 from algorithms.fedavg import FedAvg
 from testbed.analysis.entries import describe_entries
+from testbed.commands.templates.generate import copy_algorithm
 from testbed.errors import UserError
 from testbed.record.annotations.descriptions import AlgorithmDescription, read_descriptions, write_descriptions
 from testbed.runner.loading import read_experiment
-from testbed.runner.reporting.finished_runs import update_descriptions
+from testbed.runner.reuse.finished_runs import update_descriptions
 from testbed.spec.loader.sweep import Sweep
-from testbed.templates.generate import copy_algorithm
 from tests.support.edited_project import MINE, Project
 
 BASE = """\

@@ -10,8 +10,8 @@ import yaml
 
 from testbed.record.provenance.equivalent_sources import EQUIVALENT_SOURCES
 from testbed.record.provenance.experiment_file import write_source
-from testbed.runner.conflicts import ConflictError
 from testbed.runner.loading import read_experiment
+from testbed.runner.reuse.conflicts import ConflictError
 from tests.support.cli import print_comparison
 from tests.support.edited_project import MINE, Project
 from tests.unit.runner.tuner.test_widening import make_project as make_tuned_project

@@ -13,7 +13,7 @@ from testbed.runner import experiment, planning
 from testbed.runner.events import Listener
 from testbed.runner.experiment import ExecutionOptions, plan_experiment, report_experiment, run_experiment
 from testbed.runner.loading import read_experiment
-from testbed.runner.staleness import find_missing_or_stale
+from testbed.runner.reuse.staleness import find_missing_or_stale
 from tests.support.cli import run_cli, run_without_report
 
 EXPERIMENT = """\

@@ -2,9 +2,9 @@
 
 import pytest
 
-from testbed.confinement.execution import find_refusal
 from testbed.runner.loading import read_experiment
 from testbed.runner.timed_forecast import TimedPredictor
+from testbed.usercode.confinement.execution import find_refusal
 from tests.support.cli import run_without_report
 from tests.support.timeout import TIMEOUT
 

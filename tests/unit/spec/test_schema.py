@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 from jsonschema import Draft7Validator
 
+from testbed.commands.templates.generate import TemplateError, copy_experiment, write_schema
 from testbed.node.algorithm_info import describe_algorithms
 from testbed.spec.loader.experiment import Experiment
 from testbed.spec.loader.matrix import expand_matrix
 from testbed.spec.loader.overrides import apply_overrides
 from testbed.spec.parsing.yaml_loader import parse_yaml, read_yaml
-from testbed.templates.generate import TemplateError, copy_experiment, write_schema
 from tests.support.manual import PAGES, iter_blocks
 from tests.support.orphans import ROOT
 
@@ -53,7 +53,7 @@ def select_network(schema: Any) -> Any:
 
 def test_accepts_every_file_of_the_repository(schema: Any) -> None:
     Draft7Validator.check_schema(schema)
-    paths = [*(ROOT / "experiments").rglob("*.yaml"), ROOT / "testbed/templates/experiment.yaml"]
+    paths = [*(ROOT / "experiments").rglob("*.yaml"), ROOT / "testbed/commands/templates/experiment.yaml"]
     documents = [read_yaml(path) for path in paths]
     experiments = [item for item in documents if item.value.keys() & {"algorithms", "programs", "network"}]
     assert len(experiments) > 50

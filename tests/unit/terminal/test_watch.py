@@ -13,7 +13,7 @@ import pytest
 from typer.testing import CliRunner
 
 from testbed.cli import app
-from testbed.engines.runtime_estimate import RuntimePredictor
+from testbed.engines.estimates.runtime_estimate import RuntimePredictor
 from testbed.errors import UserError
 from testbed.record.progress import Progress
 from testbed.record.progress_file import FILE, BatchProcess, Report, Reporter, read_report

@@ -14,10 +14,10 @@ import numpy as np
 import pytest
 import torch
 
-from testbed.cluster.fingerprint import Scope, compute_fingerprint
 from testbed.compute.snapshot import Snapshot, evaluate
 from testbed.engines.preflight import require_workload
 from testbed.errors import UserError
+from testbed.runner.cluster.fingerprint import Scope, compute_fingerprint
 from testbed.runner.loading import read_experiment
 from testbed.spec.metric import MetricConfig
 from testbed.spec.run import TorchConfig, Workload

@@ -10,12 +10,12 @@ import torch
 
 from testbed.spec.run import Workload
 from testbed.spec.training import TrainingTraits
-from testbed.workload.backends.criterion import Criterion, OutputError
 from testbed.workload.checks import list_rescorings
 from testbed.workload.datasets.registry import get_dataset_info
 from testbed.workload.objective import Objective
 from testbed.workload.optimiser import Optimiser
 from testbed.workload.seeding import describe_global_rngs, get_step_seed
+from testbed.workload.steps.criterion import Criterion, OutputError
 from testbed.workload.torch_optim.handle import make_optimiser
 from testbed.workload.training import NonFiniteError
 

@@ -86,7 +86,7 @@ def test_shapes_decide_without_the_private_functions(tmp_path, monkeypatch):
             return getattr(torch, name)
 
     run = make_run(tmp_path, "99%", data=":tokens", model=":table", loss=":shifted")
-    monkeypatch.setattr("testbed.workload.backends.cross_entropy.torch", Torch(_C=SimpleNamespace(_nn=object())))
+    monkeypatch.setattr("testbed.workload.steps.cross_entropy.torch", Torch(_C=SimpleNamespace(_nn=object())))
     row, net = train(run, "table")
     assert row.accuracy == pytest.approx(user.plain_next_tokens(net, *user.tokens()[1].tensors).float().mean().item())
 

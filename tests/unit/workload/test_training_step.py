@@ -14,11 +14,11 @@ from sklearn.metrics import f1_score
 from torch.nn import functional
 
 import testbed as tb
-from testbed.cluster.code_bundle import pack
-from testbed.cluster.handlers import handle_run
 from testbed.engines.inputs import CHECKED_OUTPUTS, describe_data
+from testbed.runner.cluster.code_bundle import pack
+from testbed.runner.cluster.handlers import handle_run
 from testbed.runner.reporting.stored_runs import load_runs
-from testbed.runner.staleness import find_pending_runs
+from testbed.runner.reuse.staleness import find_pending_runs
 from testbed.scripting.experiment import parse_experiment
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.serialisation import serialise

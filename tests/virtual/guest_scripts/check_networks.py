@@ -6,9 +6,9 @@ import json
 import sys
 from pathlib import Path
 
-from testbed.emulation.build import build_network, raise_network_limits
-from testbed.emulation.fidelity import measure_fidelity
-from testbed.emulation.shaping import apply_shaping
+from testbed.engines.mininet.build import build_network, raise_network_limits
+from testbed.engines.mininet.fidelity import measure_fidelity
+from testbed.engines.mininet.shaping import apply_shaping
 from testbed.network.plan import Plan
 from testbed.spec.run import FidelityConfig
 from testbed.spec.serialisation import deserialise

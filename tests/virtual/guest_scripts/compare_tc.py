@@ -9,8 +9,8 @@ from collections import defaultdict
 from pathlib import Path
 from typing import Any
 
-from testbed.emulation.build import build_network
-from testbed.emulation.shaping import apply_shaping
+from testbed.engines.mininet.build import build_network
+from testbed.engines.mininet.shaping import apply_shaping
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import deserialise
 

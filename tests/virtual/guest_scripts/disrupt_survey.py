@@ -12,7 +12,7 @@ from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
 
 from testbed import cli
-from testbed.emulation.namespaces import use_netns
+from testbed.engines.mininet.namespaces import use_netns
 from testbed.tools.measure.hosts import parse_hosts
 from testbed.tools.measure.records import Measurements
 from testbed.tools.measure.request import Request

@@ -15,9 +15,9 @@ from typing import Any
 
 from mininet.log import lg
 
-from testbed.emulation import probe, shaping
-from testbed.emulation.build import build_network
-from testbed.emulation.mininet_compat import CLI
+from testbed.engines.mininet import probe, shaping
+from testbed.engines.mininet.build import build_network
+from testbed.engines.mininet.mininet_compat import CLI
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import deserialise
 

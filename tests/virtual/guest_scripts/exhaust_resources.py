@@ -8,9 +8,9 @@ import time
 from contextlib import closing, suppress
 from pathlib import Path
 
-from testbed.emulation.build import build_network
-from testbed.emulation.namespaces import connect, use_netns
-from testbed.emulation.shared_resources import ResourceMonitor
+from testbed.engines.mininet.build import build_network
+from testbed.engines.mininet.namespaces import connect, use_netns
+from testbed.engines.mininet.shared_resources import ResourceMonitor
 from testbed.network.model import Channel, Tcp
 from testbed.network.planner import plan_network
 from testbed.network.presets import star

@@ -8,10 +8,10 @@ import sys
 import time
 from pathlib import Path
 
-from testbed.emulation.build import build_network, get_address
-from testbed.emulation.namespaces import connect, use_netns
-from testbed.emulation.outages import set_reachable
-from testbed.emulation.shaping import apply_shaping, verify
+from testbed.engines.mininet.build import build_network, get_address
+from testbed.engines.mininet.namespaces import connect, use_netns
+from testbed.engines.mininet.outages import set_reachable
+from testbed.engines.mininet.shaping import apply_shaping, verify
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import deserialise
 

@@ -2,6 +2,6 @@
 
 import json
 
-from testbed.engines.host.cleanup import find_orphans
+from testbed.engines.cleanup import find_orphans
 
 print(json.dumps([orphan.description for orphan in find_orphans()]))

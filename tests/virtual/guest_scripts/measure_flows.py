@@ -11,11 +11,11 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from testbed.emulation.build import build_network, raise_network_limits
-from testbed.emulation.fidelity import measure_fidelity
-from testbed.emulation.namespaces import connect
-from testbed.emulation.port_counters import PortCounterReader
-from testbed.emulation.shaping import apply_shaping
+from testbed.engines.mininet.build import build_network, raise_network_limits
+from testbed.engines.mininet.fidelity import measure_fidelity
+from testbed.engines.mininet.namespaces import connect
+from testbed.engines.mininet.port_counters import PortCounterReader
+from testbed.engines.mininet.shaping import apply_shaping
 from testbed.network.plan import Plan
 from testbed.spec.run import FidelityConfig
 from testbed.spec.serialisation import deserialise

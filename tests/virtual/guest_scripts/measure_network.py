@@ -7,10 +7,10 @@ import sys
 import time
 from pathlib import Path
 
-from testbed.emulation import probe
-from testbed.emulation.build import build_network, raise_network_limits
-from testbed.emulation.port_counters import PortCounterReader
-from testbed.emulation.shaping import apply_shaping
+from testbed.engines.mininet import probe
+from testbed.engines.mininet.build import build_network, raise_network_limits
+from testbed.engines.mininet.port_counters import PortCounterReader
+from testbed.engines.mininet.shaping import apply_shaping
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import deserialise, serialise
 

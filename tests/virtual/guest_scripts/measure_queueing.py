@@ -7,9 +7,9 @@ import re
 import sys
 from pathlib import Path
 
-from testbed.emulation.build import build_network
-from testbed.emulation.port_counters import PortCounterReader
-from testbed.emulation.shaping import apply_shaping
+from testbed.engines.mininet.build import build_network
+from testbed.engines.mininet.port_counters import PortCounterReader
+from testbed.engines.mininet.shaping import apply_shaping
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import deserialise
 

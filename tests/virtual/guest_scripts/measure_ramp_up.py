@@ -10,9 +10,9 @@ import time
 from pathlib import Path
 from typing import Any
 
-from testbed.emulation.build import build_network, get_address, get_namespace_fd, raise_network_limits
-from testbed.emulation.namespaces import use_netns
-from testbed.emulation.shaping import apply_shaping
+from testbed.engines.mininet.build import build_network, get_address, get_namespace_fd, raise_network_limits
+from testbed.engines.mininet.namespaces import use_netns
+from testbed.engines.mininet.shaping import apply_shaping
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import deserialise
 

@@ -8,10 +8,10 @@ import sys
 import time
 from pathlib import Path
 
-from testbed.emulation import capture
-from testbed.emulation.build import build_network
-from testbed.emulation.namespaces import use_netns
 from testbed.engines.emulated.status import RESULTS_DIR
+from testbed.engines.mininet import capture
+from testbed.engines.mininet.build import build_network
+from testbed.engines.mininet.namespaces import use_netns
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import deserialise
 

@@ -12,10 +12,10 @@ from pathlib import Path
 from threading import Thread
 from typing import Any
 
-from testbed.emulation.build import build_network, get_address, get_namespace_fd
-from testbed.emulation.namespaces import use_netns
-from testbed.emulation.port_counters import PortCounterReader
-from testbed.emulation.shaping import apply_shaping, change_port
+from testbed.engines.mininet.build import build_network, get_address, get_namespace_fd
+from testbed.engines.mininet.namespaces import use_netns
+from testbed.engines.mininet.port_counters import PortCounterReader
+from testbed.engines.mininet.shaping import apply_shaping, change_port
 from testbed.network.model import Channel
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import deserialise

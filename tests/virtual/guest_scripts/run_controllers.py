@@ -7,10 +7,10 @@ import time
 from itertools import permutations
 from pathlib import Path
 
-from testbed.emulation.build import build_network
-from testbed.emulation.probe import measure_rtts
-from testbed.emulation.sdn.user_fabric import ControllerError
-from testbed.emulation.shaping import apply_shaping
+from testbed.engines.mininet.build import build_network
+from testbed.engines.mininet.probe import measure_rtts
+from testbed.engines.mininet.sdn.user_fabric import ControllerError
+from testbed.engines.mininet.shaping import apply_shaping
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import deserialise
 

@@ -9,14 +9,14 @@ import re
 import time
 from pathlib import Path
 
-from testbed.emulation.build import build_network, raise_network_limits
-from testbed.emulation.namespaces import connect
-from testbed.emulation.port_counters import PortCounterReader
-from testbed.emulation.shaping import apply_shaping
+from testbed.engines.mininet.build import build_network, raise_network_limits
+from testbed.engines.mininet.namespaces import connect
+from testbed.engines.mininet.port_counters import PortCounterReader
+from testbed.engines.mininet.shaping import apply_shaping
 from testbed.network.model import Channel, Link, Network, Site, Tcp
 from testbed.network.planner import plan_network
-from testbed.padding import ZEROS, make_padding
-from testbed.syscall_batch import READ, WRITE, SyscallBatch
+from testbed.system.padding import ZEROS, make_padding
+from testbed.system.syscall_batch import READ, WRITE, SyscallBatch
 
 NUM_HOSTS = 30
 """Hosts at one site. The dump of their router's qdiscs takes several datagrams."""

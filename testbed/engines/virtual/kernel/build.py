@@ -17,7 +17,6 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO, TypeAlias
 
-from testbed.atomic_write import write_atomically
 from testbed.engines.virtual.kernel.commands import CommandError, CommandRunner, CommandTimeoutError
 from testbed.engines.virtual.kernel.configuration import find_missing_options
 from testbed.engines.virtual.kernel.lookup import METADATA_FILE, find_large_kernel, read_metadata
@@ -36,10 +35,11 @@ from testbed.engines.virtual.kernel.recipe import (
     require_platform,
     require_tools,
 )
-from testbed.kernel_trailer import append_base_digest
-from testbed.locks import acquire_lock
 from testbed.paths import SETUP_COMMAND, get_cache_dir
-from testbed.resources import count_cpus
+from testbed.system.atomic_write import write_atomically
+from testbed.system.kernel_trailer import append_base_digest
+from testbed.system.locks import acquire_lock
+from testbed.system.resources import count_cpus
 
 # Arguments: stage, objects compiled, objects expected (the number varies slightly between releases).
 ProgressCallback: TypeAlias = Callable[[str, int, int], None]
@@ -245,8 +245,8 @@ def _read_release(tree: Path) -> str:
 
 
 def _compile(runner: CommandRunner, progress: ProgressCallback) -> None:
-    """Build the `linux` executable without `IOMEM_PATCH` and then with it; see `testbed.kernel_trailer`."""
-    from testbed.downloads.files import hash_file
+    """Build the `linux` executable without `IOMEM_PATCH` and then with it; see `testbed.system.kernel_trailer`."""
+    from testbed.system.downloads.files import hash_file
 
     executable = runner.cwd / "linux"
     stamp = runner.cwd / CONFIG_STAMP
@@ -287,7 +287,7 @@ def _make(runner: CommandRunner, progress: ProgressCallback, *arguments: str) ->
 
 def _install(recipe: Recipe, tree: Path, install_dir: Path, seconds: float) -> None:
     """Install the executable and its metadata with one atomic rename."""
-    from testbed.downloads.files import hash_file
+    from testbed.system.downloads.files import hash_file
 
     staging = tree / "staging"
     staging.mkdir(exist_ok=True)  # may remain from an interrupted build

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 
 from testbed.engines.virtual.kernel.recipe import RECIPE_DIR, KernelError, Recipe, compute_guest_digest
-from testbed.kernel_trailer import read_base_digest
 from testbed.paths import get_cache_dir
+from testbed.system.kernel_trailer import read_base_digest
 
 BUNDLED_KERNEL = RECIPE_DIR / "binary" / "linux"
 """The kernel in the Linux x86-64 wheel."""

@@ -137,7 +137,7 @@ def find_source(src_dir: Path = SOURCE_DIR) -> Source:
     Raises:
         KernelError: If there is none.
     """
-    from testbed.downloads.files import hash_file
+    from testbed.system.downloads.files import hash_file
 
     for root in (src_dir, src_dir / PACKAGE):
         for tarball in (root / f"{PACKAGE}.tar{suffix}" for suffix in (".xz", ".bz2", ".gz")):

@@ -11,10 +11,10 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
-from testbed.downloads.debian import Mirror, extract_files, open_mirror
-from testbed.downloads.files import DownloadError, download_from_mirrors, hash_file, select_mirrors
 from testbed.engines.virtual.kernel.recipe import PACKAGE, SOURCE_DIR, KernelError, Source, find_source
 from testbed.paths import get_cache_dir
+from testbed.system.downloads.debian import Mirror, extract_files, open_mirror
+from testbed.system.downloads.files import DownloadError, download_from_mirrors, hash_file, select_mirrors
 
 RELEASE = "6.1.176"
 """The release of Linux to build. It is in a point release of Debian 12, so security updates do not replace it."""

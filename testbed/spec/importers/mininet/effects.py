@@ -22,7 +22,7 @@ from contextlib import suppress
 from types import FrameType
 from typing import Any, Self
 
-from testbed.confinement.context import is_confined
+from testbed.usercode.confinement.context import is_confined
 
 UNUSED_PID = 2**22 + 1
 """A process ID above Linux's maximum."""

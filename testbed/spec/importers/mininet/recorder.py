@@ -23,10 +23,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, NoReturn
 
-from testbed.mininet_import import import_mininet
 from testbed.spec.importers.mininet import effects
 from testbed.spec.importers.mininet.effects import do_nothing, replace_everywhere
 from testbed.spec.importers.mininet.shell import Command, split_commands
+from testbed.system.mininet_import import import_mininet
 
 import_mininet()
 

@@ -16,10 +16,10 @@ from uuid import uuid4
 
 import numpy as np
 
-from testbed.confinement.context import is_confined
-from testbed.confinement.execution import call_outside
 from testbed.spec.serialisation import deserialise, serialise
 from testbed.spec.table_reference import TableReference, is_table
+from testbed.usercode.confinement.context import is_confined
+from testbed.usercode.confinement.execution import call_outside
 from testbed.usercode.errors import UserCodeError
 from testbed.usercode.file_references import read_sources
 from testbed.usercode.inputs.variables import list_reads, name_variables

@@ -15,8 +15,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import IO
 
-from testbed.locks import acquire_lock, lock_file
 from testbed.spec.table_reference import is_table
+from testbed.system.locks import acquire_lock, lock_file
 from testbed.workload.datasets import cache
 
 MAX_ENTRIES = 3

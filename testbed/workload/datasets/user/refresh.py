@@ -11,8 +11,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from testbed.confinement.execution import call_outside
 from testbed.paths import format_command
+from testbed.usercode.confinement.execution import call_outside
 from testbed.usercode.errors import UserCodeError
 from testbed.usercode.inputs.loader_policy import POLICY, NotCachedError
 from testbed.usercode.inputs.variables import KEY_PREFIX

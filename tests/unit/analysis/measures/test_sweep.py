@@ -21,8 +21,8 @@ from testbed.analysis.measures.summary import Summary
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.formatting import unescape_formula
 from testbed.analysis.text.sweep import describe_lead, format_fastest, format_sweep_headline, format_sweep_rows
-from testbed.engines import runtime_estimate
-from testbed.engines.runtime_estimate import RuntimePredictor, estimate_runtime
+from testbed.engines.estimates import runtime_estimate
+from testbed.engines.estimates.runtime_estimate import RuntimePredictor, estimate_runtime
 from testbed.record.progress import Progress
 from testbed.runner.forecast import EtaEstimator, format_timeout_warning
 from testbed.runner.loading import read_experiment

@@ -10,7 +10,6 @@ from typing import Any
 
 import pytest
 
-from testbed.engines.host.checks import Check, format_checks, get_failed_checks
 from testbed.engines.live import checks as live
 from testbed.engines.live.kernel_modules import KernelInfo, suggest_module_fix
 from testbed.engines.live.kernel_probe import ProbeError, probe_features
@@ -18,6 +17,7 @@ from testbed.engines.preflight import format_engine_error
 from testbed.network.model import Channel, Link, Network, Site, Tcp
 from testbed.network.plan import Plan, remove_unused_netem
 from testbed.network.planner import plan_network
+from testbed.system.checks import Check, format_checks, get_failed_checks
 
 UNSHARE = ["unshare", "--user", "--map-root-user", "--net"]
 TC_ARGUMENTS = {
@@ -86,7 +86,7 @@ def bare_kernel(monkeypatch: pytest.MonkeyPatch) -> None:
         return {name: "" if name in supported else "unknown" for name in names}
 
     monkeypatch.setattr(live, "probe_features", probe)
-    monkeypatch.setattr("testbed.emulation.sdn.checks.find_missing_dependency", lambda: None)
+    monkeypatch.setattr("testbed.engines.mininet.sdn.checks.find_missing_dependency", lambda: None)
 
 
 @pytest.mark.usefixtures("bare_kernel")

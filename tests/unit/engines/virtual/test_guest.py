@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.host.workdirs import GuestPathError, validate_guest_paths
 from testbed.engines.virtual.guest import Guest
+from testbed.system.workdirs import GuestPathError, validate_guest_paths
 
 
 @pytest.fixture(autouse=True)

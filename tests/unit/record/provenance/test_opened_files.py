@@ -15,7 +15,7 @@ from testbed.record.provenance.opened_files import MAX_LISTED_INPUTS
 from testbed.record.provenance.stored_files import drop_shared_outputs
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import write_rows
-from testbed.runner.staleness import find_pending_runs
+from testbed.runner.reuse.staleness import find_pending_runs
 from testbed.spec.run import AlgorithmConfig, ProgramSpec
 from tests.support.opened_files import READERS, edit, find_readers, plan, write_algorithm_project, write_files
 from tests.support.result_factory import make_run_spec

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from testbed.commands.templates.generate import copy_algorithm
 from testbed.runner.events import Listener
 from testbed.runner.executor import LocalExecutor
 from testbed.runner.loading import read_experiment
@@ -13,7 +14,6 @@ from testbed.runner.tuner.search import read_searches
 from testbed.runner.tuner.tuning_trials import run_trials
 from testbed.spec.loader.sweep import Sweep
 from testbed.spec.search.planning import VARIANT_REVISION, Search
-from testbed.templates.generate import copy_algorithm
 from tests.support.cli import run_without_report
 from tests.support.timeout import TIMEOUT
 

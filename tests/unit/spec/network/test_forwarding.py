@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from testbed.emulation.sdn import checks
-from testbed.emulation.sdn.flows import Flow, build_host_flows, build_site_flows
+from testbed.engines.mininet.sdn import checks
+from testbed.engines.mininet.sdn.flows import Flow, build_host_flows, build_site_flows
 from testbed.network.model import Tcp
 from testbed.network.plan import Plan
 from testbed.network.planner import plan_network

@@ -7,13 +7,13 @@ from pathlib import Path
 import jsonschema
 import pytest
 
+from testbed.commands.templates.schema import build_schema
 from testbed.errors import UserError
 from testbed.runner.loading import read_experiment
 from testbed.spec.loader.sweep import Sweep
 from testbed.spec.parsing.yaml_loader import read_yaml
 from testbed.spec.sections.compute import load_gpu
 from testbed.spec.spec_yaml import write_spec_yaml
-from testbed.templates.schema import build_schema
 
 EXPERIMENT = """
 network: {preset: star, workers: 4, links: {bandwidth: 10 Mbit/s, rtt: 80 ms}}

@@ -7,6 +7,8 @@ from dataclasses import replace
 import pandas as pd
 import pytest
 
+from docs.generators.atlas_tables import format_leaders, format_times_by_task
+from docs.generators.published_tables import format_both_scores
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, Estimate
 from testbed.analysis.measures.replicas import ScoreOutcome
 from testbed.analysis.measures.summary import Summary
@@ -19,8 +21,6 @@ from testbed.record.annotations.scale_error import ScaleEstimate
 from testbed.runner.loading import read_experiment
 from testbed.spec.metric import ACCURACY
 from testbed.tools.studies.claim_schema import Claim
-from testbed.tools.studies.manual.atlas_tables import format_leaders, format_times_by_task
-from testbed.tools.studies.manual.published_tables import format_both_scores
 from testbed.tools.studies.pages.claim_grid import combine_verdicts, format_grid
 from testbed.tools.studies.pages.rankings import format_profile_table, format_time_table
 from testbed.tools.studies.performance_profile import compute_profiles

@@ -1,6 +1,6 @@
 """Execution of plans: padding crosses TCP connections between hosts, and time elapses within a host.
 
-This module does not use PyTorch. See `testbed.padding` for the buffers.
+This module does not use PyTorch. See `testbed.system.padding` for the buffers.
 """
 
 from __future__ import annotations

@@ -7,8 +7,8 @@ import resource
 import numpy as np
 import pandas as pd
 
-from testbed.resources import estimate_free_memory
 from testbed.spec.table_reference import TableReference
+from testbed.system.resources import estimate_free_memory
 from testbed.workload.datasets.base import Array, DatasetError
 from testbed.workload.datasets.labels import merge_names
 from testbed.workload.datasets.user.tables.sheet import fold_category

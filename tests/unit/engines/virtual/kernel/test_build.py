@@ -16,7 +16,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from testbed import resources
 from testbed.engines.preflight import require_kernel
 from testbed.engines.virtual.kernel import build, lookup, sources
 from testbed.engines.virtual.kernel.commands import CommandRunner, CommandTimeoutError
@@ -28,6 +27,7 @@ from testbed.network.model import Channel
 from testbed.record.provenance.collect import compute_provenance, diff_provenance
 from testbed.record.provenance.environment import collect_environment
 from testbed.spec.run import RunSpec, Workload
+from testbed.system import resources
 from tests.support.small_runs import make_small_run, star
 from tests.support.timeout import TIMEOUT
 
@@ -78,7 +78,7 @@ def installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     iomem_patch.write_text("--- /dev/null\n+++ b/wide\n@@ -0,0 +1 @@\n+long\n")
     monkeypatch.setattr(build, "IOMEM_PATCH", iomem_patch)
     monkeypatch.setattr(sources, "SOURCE_DIR", tmp_path / "src")
-    monkeypatch.setattr("testbed.downloads.debian.KEYRING", tmp_path / "no-keyring")
+    monkeypatch.setattr("testbed.system.downloads.debian.KEYRING", tmp_path / "no-keyring")
     monkeypatch.setenv("TESTBED_KERNEL_MIRROR", (tmp_path / "mirror").as_uri())
     monkeypatch.setattr(lookup, "BUNDLED_KERNEL", tmp_path / "bundled" / "linux")
     return tmp_path / "src" / "linux-source-6.1.tar.gz"

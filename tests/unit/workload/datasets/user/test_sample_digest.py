@@ -8,9 +8,9 @@ from dataclasses import replace
 
 import pytest
 
-from testbed.cluster.handlers import _update_dataset
 from testbed.record.provenance.collect import SAMPLES_KEY
 from testbed.record.run_dir import RunDir
+from testbed.runner.cluster.handlers import _update_dataset
 from testbed.spec.run import Workload
 from testbed.workload.datasets.registry import (
     get_dataset_digest,

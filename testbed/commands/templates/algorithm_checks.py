@@ -1,0 +1,34 @@
+"""Invariants of StartingPoint, derived from its update equations.
+
+`trial` runs the algorithm in-process on a simulated star network with identical links.
+"""
+
+from __future__ import annotations
+
+import numpy as np
+
+from testbed.commands.templates.algorithm import Hyper, StartingPoint
+from testbed.engines.sim.trial import trial
+
+
+def test_single_worker_matches_sgd() -> None:
+    """With N = 1 and eta = 1, v rounds are equivalent to v * K SGD steps."""
+    run = trial(StartingPoint, Hyper(local_steps=3), workers=1, horizon=2.0)
+    assert run.snapshots
+    for snapshot in run.snapshots:
+        expected, _ = run.objective.train(run.objective.initial, 0, 0, 3 * snapshot.version)
+        np.testing.assert_allclose(snapshot.model, expected, rtol=0, atol=1e-5)  # allow for float32 rounding
+
+
+def test_zero_local_steps_leave_model_unchanged() -> None:
+    run = trial(StartingPoint, Hyper(local_steps=0), horizon=1.0)
+    assert run.snapshots
+    for snapshot in run.snapshots:
+        np.testing.assert_array_equal(snapshot.model, run.objective.initial)
+
+
+def test_same_seed_is_bitwise_reproducible() -> None:
+    first, second = (trial(StartingPoint, seed=7, horizon=2.0) for _ in range(2))
+    assert first.messages == second.messages
+    for a, b in zip(first.snapshots, second.snapshots, strict=True):
+        assert (a.time, a.model.tobytes()) == (b.time, b.model.tobytes())

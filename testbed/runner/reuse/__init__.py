@@ -1,0 +1,1 @@
+"""Whether a stored run counts. Start with `staleness.py`, and then `selection.py`."""

@@ -1,0 +1,255 @@
+"""The rules by which commands select the stored runs that outputs compare.
+
+A command adds its runs to the selection. After an edit of the file, only the runs that the file lists stay selected,
+with those of other files that share its name. Runs that can no longer be compared with those of the file also leave the
+selection. No run leaves the disk.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Collection
+from contextlib import suppress
+from dataclasses import replace
+from itertools import product
+from pathlib import Path
+from typing import TYPE_CHECKING, TypeAlias
+
+from testbed.errors import UserError, skip_if_read_only
+from testbed.listing import format_count
+from testbed.record.annotations.selection import (
+    FileSelection,
+    Selection,
+    list_config_dirs,
+    read_selection,
+    write_selection,
+)
+from testbed.record.provenance.experiment_file import locate_source, read_sections, read_source_path, salt_sections
+from testbed.record.results import find_run_keys, find_selected_keys
+from testbed.record.run_dir import RunDir
+from testbed.runner.loading import match_stored_axes, read_experiment
+from testbed.runner.reuse.finished_runs import list_expected_runs
+from testbed.runner.reuse.staleness import is_up_to_date
+from testbed.runner.stored_settings import compare_runs
+from testbed.usercode.credentials import are_different
+
+if TYPE_CHECKING:
+    from testbed.spec.loader.experiment import Experiment
+    from testbed.spec.loader.sweep import Sweep, SweepConfig
+    from testbed.spec.run import RunSpec
+
+log = logging.getLogger(__name__)
+Keys: TypeAlias = set[tuple[str, int]]
+"""The label and seed of some runs in one directory."""
+
+
+def find_edits(sweep: Sweep, results: Path) -> set[str]:
+    """Return the top-level keys of the file that have changed since it last selected runs."""
+    own, _ = _read_files(sweep, results)
+    if sweep.source is None or own is None:
+        return set()
+    stored = own.sections
+    current = sweep.source.sections
+    return {key for key in {*stored, *current} if are_different(stored.get(key, ""), current.get(key, ""))}
+
+
+def find_accumulated(sweep: Sweep, results: Path) -> dict[Path, Keys]:
+    """Return the selected runs, by directory, that a command compares in addition to its own."""
+    if not sweep.is_whole_file or not _is_recorded(results / sweep.name) or find_edits(sweep, results):
+        return {}
+    return _find_other_runs(sweep, results)
+
+
+def count_other_runs(sweep: Sweep, results: Path) -> int:
+    """Count the finished runs that are selected besides a command's own, or return 0 if they cannot all be compared."""
+    configs = _locate_configs(sweep, results)
+    count = 0
+    for path, keys in _find_other_runs(sweep, results).items():
+        finished = {key for key in keys if _get_run_dir(path, *key).done}
+        if finished and path in configs:
+            changes = compare_runs(configs[path].experiment, results)
+            if any(changes.get(_get_run_dir(path, *key).path) for key in finished):
+                return 0
+        count += len(finished)
+    return count
+
+
+def record_selection(sweep: Sweep, results: Path, is_edited: bool, pending: Collection[RunSpec] = ()) -> None:
+    """Select the runs of a command, and deselect those that no longer apply.
+
+    Args:
+        sweep: The tuned experiment, with all its seeds.
+        results: Root directory of all results.
+        is_edited: Whether the file has changed since it last selected runs.
+        pending: The runs that the command is about to execute.
+    """
+    root = results / sweep.name
+    configs = _locate_configs(sweep, results)
+    directories = dict.fromkeys([*configs, *list_config_dirs(root), root])
+    if not is_edited and not _is_recorded(root):
+        # Earlier versions did not record whether a run was accumulated, or removed from the file.
+        has_others = any(find_run_keys(path) - _get_keys(configs.get(path)) for path in directories)
+        if has_others:
+            return
+
+    others = _find_other_runs(sweep, results)
+    own, files = _read_files(sweep, results)
+    own_runs = _name_runs(root, {path: _get_keys(config) for path, config in configs.items()})
+    if is_edited:
+        own_runs |= _name_runs(root, _keep_listed(others, sweep, results))
+        kept = own_runs.union(*(file.runs for file in files.values()))
+        others = {path: {key for key in keys if _name_run(root, path, key) in kept} for path, keys in others.items()}
+    elif own is not None:
+        own_runs.update(own.runs)
+    if sweep.source:
+        others = _drop_outdated(others, pending, results)
+    with skip_if_read_only():
+        num_deselected = 0
+        for path in directories:
+            selection = _build_selection(path, configs.get(path), others.get(path, set()), sweep.is_whole_file)
+            deselected = selection.omitted_runs - read_selection(path).omitted_runs
+            num_deselected += sum(_get_run_dir(path, *key).done for key in deselected)
+            write_selection(path, selection)
+        selection = read_selection(root)
+        sections = selection.sections or {}
+        if sweep.source:
+            sections = salt_sections(root, sweep.source)
+            files[locate_source(root, sweep.source)] = FileSelection(sections, tuple(sorted(own_runs)))
+        write_selection(root, replace(selection, sections=sections, files=files))
+        if num_deselected:
+            runs = format_count(num_deselected, "stored run")
+            log.info("The comparison now omits %s; testbed.load(%r, all_runs=True) compares all.", runs, str(root))
+
+
+def _read_files(sweep: Sweep, results: Path) -> tuple[FileSelection | None, dict[str, FileSelection]]:
+    """Return what the sweep's file has selected, if anything, and what the other files have."""
+    root = results / sweep.name
+    selection = read_selection(root)
+    files = dict(selection.files or {})
+    if not files and (sections := selection.sections or read_sections(root)):  # earlier versions recorded one file
+        runs = _name_runs(root, {path: find_selected_keys(path) for path in (root, *list_config_dirs(root))})
+        files[read_source_path(root)] = FileSelection(sections, tuple(sorted(runs)))
+    if sweep.source is None:
+        return None, files
+
+    location = locate_source(root, sweep.source)
+    missing = [path for path in files if not os.path.isfile(os.path.normpath(root.resolve() / path))]
+    if location not in files and missing:  # the file was renamed or moved
+        location = next((path for path in missing if Path(path).name == sweep.source.path.name), missing[-1])
+    others = {path: file for path, file in files.items() if path != location and path not in missing}
+    return files.get(location), others
+
+
+def _name_runs(root: Path, runs: dict[Path, Keys]) -> set[str]:
+    return {_name_run(root, path, key) for path, keys in runs.items() for key in keys}
+
+
+def _name_run(root: Path, directory: Path, key: tuple[str, int]) -> str:
+    return os.path.relpath(_get_run_dir(directory, *key).path, root)
+
+
+def _is_recorded(root: Path) -> bool:
+    return read_selection(root).sections is not None
+
+
+def _locate_configs(sweep: Sweep, results: Path) -> dict[Path, SweepConfig]:
+    return {results / config.experiment.name: config for config in sweep.configs}
+
+
+def _get_keys(config: SweepConfig | None) -> Keys:
+    if config is None:
+        return set()
+    return set(list_expected_runs(config.experiment))
+
+
+def _get_run_dir(directory: Path, label: str, seed: int) -> RunDir:
+    return RunDir(directory / label / f"seed={seed}")
+
+
+def _find_other_runs(sweep: Sweep, results: Path) -> dict[Path, Keys]:
+    """Return the selected runs that are not the command's own, but can be compared with them."""
+    configs = _locate_configs(sweep, results)
+    directories = list(configs)
+    if sweep.has_matrix:
+        axes = sweep.configs[0].values.keys()
+        for path in list_config_dirs(results / sweep.name):
+            if path not in configs and read_selection(path).axis_values.keys() in (axes, set()):
+                directories.append(path)
+
+    others = {}
+    for path in directories:
+        keys = find_selected_keys(path) - _get_keys(configs.get(path))
+        if keys and sweep.is_whole_file:
+            keys = {key for key in keys if _get_run_dir(path, *key).done}  # the file cannot complete the others
+            if path in configs:
+                keys = _keep_comparable(keys, configs[path].experiment, results)
+        if keys:
+            others[path] = keys
+    return others
+
+
+def _keep_comparable(keys: Keys, experiment: Experiment, results: Path) -> Keys:
+    """Return the runs that have the settings of the experiment, and that its tuning has not eliminated."""
+    if experiment.tune and experiment.tune.finalists:
+        finalists = {entry.label for entry in experiment.algorithms}
+        keys = {(label, seed) for label, seed in keys if label in finalists}
+    changes = compare_runs(experiment, results)
+    return {key for key in keys if not changes.get(_get_run_dir(results / experiment.name, *key).path)}
+
+
+def _keep_listed(others: dict[Path, Keys], sweep: Sweep, results: Path) -> dict[Path, Keys]:
+    """Return the runs that the file lists without `--only` and `--set`."""
+    if sweep.is_whole_file or sweep.source is None or not others:
+        return {}
+    versions = [sweep.whole or sweep]
+    if "--set" in sweep.arguments:
+        with suppress(UserError):  # the file may be valid only with its overrides
+            versions.append(read_experiment(sweep.source.path, sweep.first.engine, name=sweep.tuning_dir))
+
+    listed: dict[Path, Keys] = {}
+    for version in versions:
+        for config in match_stored_axes(version, results).configs:
+            experiment = config.experiment
+            path = results / sweep.name / experiment.name.partition("/")[2]
+            stored = others.get(path, set())
+            keys = _get_keys(config)
+            if experiment.stopping_rule:  # it continues with all stored seeds
+                labels = {label for label, _ in keys}
+                keys = {(label, seed) for label, seed in stored if label in labels}
+            listed.setdefault(path, set()).update(stored & keys)
+    return listed
+
+
+def _drop_outdated(others: dict[Path, Keys], pending: Collection[RunSpec], results: Path) -> dict[Path, Keys]:
+    """Drop the stale seeds of each algorithm whose runs are repeated, since they could not be pooled afterwards."""
+    repeated = {}
+    for run in pending:
+        if RunDir.for_run(results, run).done:
+            repeated[results / run.experiment, run.algorithm.label] = run
+
+    def is_current(path: Path, label: str, seed: int) -> bool:
+        run = repeated.get((path, label))
+        return run is None or is_up_to_date(replace(run, seed=seed), _get_run_dir(path, label, seed))
+
+    return {path: {key for key in keys if is_current(path, *key)} for path, keys in others.items()}
+
+
+def _build_selection(path: Path, config: SweepConfig | None, others: Keys, is_complete: bool) -> Selection:
+    """Select a configuration's runs and `others`. If that `is_complete`, no further run counts as missing."""
+    selection = read_selection(path)
+    selected = _get_keys(config) | others
+    candidates = find_run_keys(path) | selection.omitted_runs
+    if is_complete:
+        candidates.update(product({label for label, _ in selected}, {seed for _, seed in selected}))
+    omitted: dict[str, tuple[int, ...]] = {}
+    for label, seed in sorted(candidates - selected):
+        omitted[label] = (*omitted.get(label, ()), seed)
+    selection = replace(selection, omitted=omitted)
+    if config is None:
+        return selection
+
+    has_fixed_seeds = config.experiment.stopping_rule is None
+    if others and not selection.has_fixed_seeds:
+        has_fixed_seeds = False
+    return replace(selection, has_fixed_seeds=has_fixed_seeds, axis_values=dict(config.values))

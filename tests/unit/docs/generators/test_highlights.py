@@ -1,0 +1,176 @@
+"""Tests for the stored predictions of real measurements, and for the README's headline figures."""
+
+import json
+import re
+from dataclasses import replace
+
+import pytest
+
+from docs.generators import real_networks
+from docs.generators.highlights import (
+    _format_fidelity,
+    compare_speed,
+    format_highlights,
+    format_speedup_range,
+)
+from docs.generators.learning import LearningCurve, LearningResults, format_frameworks, format_mnist
+from docs.generators.real_networks import (
+    MeasurementSet,
+    Predictions,
+    format_prediction_groups,
+    format_predictions,
+    format_sensitive_predictions,
+)
+from testbed.analysis.measures.inference.speedup import Speedup
+from testbed.engines.virtual.kernel import recipe
+from testbed.record import revisions
+from testbed.tools.studies.published import read_publication
+from tests.support.orphans import ROOT
+
+SETS = [
+    MeasurementSet("near", "link rate", {"a": [100, 98, 120], "b": [50, 52, 50], "c": [10, 10, 5]}),
+    MeasurementSet("far", "ideal ring", {"d": [4, 5, 2], "e": [4, 2, 3]}),
+]
+
+
+def test_table_gives_the_median_absolute_error_and_the_signed_range():
+    assert format_predictions(Predictions(SETS, 0)).splitlines()[2:] == [
+        "| near | 3 | 2.0% (-2% to +4%) | 20% (-50% to +20%): link rate |",
+        "| far | 2 | 38% (-50% to +25%) | 38% (-50% to -25%): ideal ring |",
+        "| all | 5 | 4.0% (-50% to +25%) | 25% (-50% to +20%) |",
+    ]
+
+
+def test_predictions_become_out_of_date_only_through_the_network(tmp_path):
+    Predictions(SETS, len(revisions.REVISION_LOG)).write(tmp_path / "x.json")
+    stored = Predictions.read(tmp_path / "x.json")
+    assert (stored.sets, stored.list_changes()) == (SETS, [])
+    revisions.REVISION_LOG.extend([("algorithm.fedavg", "unused here"), ("network.lan", "a longer queue")])
+    try:
+        assert stored.list_changes() == ["network.lan has changed (a longer queue)"]
+    finally:
+        del revisions.REVISION_LOG[-2:]
+
+
+def test_set_is_current_if_it_was_remeasured_or_runs_no_programs(monkeypatch):
+    start = len(revisions.REVISION_LOG)
+    log = [*revisions.REVISION_LOG, ("engine.programs.start", "later")]
+    monkeypatch.setattr(real_networks, "REVISION_LOG", log)
+    current = [replace(SETS[0], runs_programs=False), replace(SETS[1], num_revisions=start + 1)]
+    assert Predictions(current, start).list_changes() == []
+    assert Predictions([*current, *SETS], start).list_changes() == ["engine.programs.start has changed (later)"]
+    log.append(("network.lan", "a longer queue"))
+    assert all(map(Predictions(current, start).list_set_changes, current))
+
+
+def test_sensitive_point_has_its_range():
+    predictions = Predictions([replace(SETS[0], unit="ms", samples={"b": [60, 47.5, 52]}), SETS[1]], 0)
+    assert format_sensitive_predictions(predictions).splitlines()[2:] == ["| b | ms | 50 | 52 | 47.5 to 60 |"]
+
+
+def test_predictions_become_out_of_date_with_the_kernel_patch(tmp_path, monkeypatch):
+    Predictions(SETS, len(revisions.REVISION_LOG)).write(tmp_path / "x.json")
+    (tmp_path / "patch").write_text(recipe.PATCH.read_text() + "one more line\n")
+    monkeypatch.setattr(recipe, "PATCH", tmp_path / "patch")
+    (change,) = Predictions.read(tmp_path / "x.json").list_changes()
+    assert "guest kernel" in change
+
+
+def test_older_predictions_open_and_are_out_of_date(tmp_path):
+    sets = [{"title": "near", "formula": "link rate", "points": SETS[0].points}]
+    (tmp_path / "x.json").write_text(json.dumps({"sets": sets, "num_revisions": len(revisions.REVISION_LOG)}))
+    stored = Predictions.read(tmp_path / "x.json")
+    assert stored.sets == SETS[:1]
+    assert stored.list_changes()
+    assert "design or calibrate" not in _format_fidelity(stored)
+
+
+def test_headline_and_groups_count_points():
+    predictions = Predictions([replace(SETS[0], informed_design=True), replace(SETS[1], is_real_wan=True)], 0)
+    headline = _format_fidelity(predictions)
+    assert "median error of 4.0%** against 5 " in headline
+    assert "worst error is 50%. For the 2 measurements that were not used to design or calibrate" in headline
+    assert headline.endswith("the median error is 38%. Only 2 of the 5 crossed a real WAN.")
+    assert format_prediction_groups(predictions).splitlines()[2:] == [
+        "| informed the design | 3 | 2.0% (-2% to +4%) | 0 |",
+        "| are in neither group | 2 | 38% (-50% to +25%) | 2 |",
+        "| crossed a real WAN | 2 | 38% (-50% to +25%) | 2 |",
+    ]
+
+
+def test_learning_tables_compare_common_rounds_without_start_up(tmp_path):
+    builtin = LearningCurve([0, 2, 4, 9], [0.1, 0.9, 0.96, 0.95])
+    curves = {"fedavg": builtin, "allreduce": builtin}
+    curves["flower"] = LearningCurve([10, 16, 20], [0.1, 0.9, 0.961])
+    curves["ddp"] = LearningCurve([5, 8], [0.1, 0.9])
+    LearningResults(curves, [builtin], {"a/b": {"97%": 7}}, len(revisions.REVISION_LOG), "old").write(tmp_path / "x")
+    stored = LearningResults.read(tmp_path / "x")
+    assert "| 1 of 2 | 5.00 s | 2.00 s | 2.5 |" in format_frameworks(stored)
+    assert "| 1 of 1 | 3.00 s | 2.00 s | 1.5 |" in format_frameworks(stored)
+    assert "seed 1 | 1 | 2 | 2 | over 3 |" in format_mnist(stored)
+    assert format_mnist(stored).endswith("| 7 |\n")
+    assert stored.list_changes()
+
+
+@pytest.mark.parametrize(
+    ("speedups", "text"),
+    [
+        ([Speedup(3.31), None, Speedup(0.59)], "0.59 to 3.31"),
+        ([Speedup(2.001), Speedup(1.999)], "2.00"),
+        ([Speedup(1.2), Speedup(0.5, "<")], "at most 1.20"),
+        ([Speedup(1.2), Speedup(4.0, ">")], "at least 1.20"),
+    ],
+)
+def test_range_is_open_where_a_time_is_censored(speedups, text):
+    assert format_speedup_range(speedups) == text
+
+
+@pytest.mark.parametrize(
+    ("factors", "text"),
+    [
+        ([0.5, 0.9], "slower than X, at 0.50 to 0.90 times its speed"),
+        ([3, 0.5], "sometimes slower and sometimes faster than X, at 0.50 to 3.00 times its speed"),
+        ([1, 2], "1.00 to 2.00 times as fast as X"),
+    ],
+)
+def test_ratio_below_one_is_called_slower(factors, text):
+    assert compare_speed([None, *map(Speedup, factors)], "X") == text
+
+
+@pytest.mark.parametrize(
+    ("engines", "words"),
+    [
+        (["virtual", "sim", "sim", "virtual"], ["emulated", "simulated", "simulated"]),
+        (["sim", "hosts", "live", "sim"], ["simulated", "real-network", "emulated"]),
+    ],
+)
+def test_headline_names_the_engine_of_its_study(engines, words):
+    names = ["link-speed", "nbsync-grid", "netmax-classes", "netmax-traffic"]
+    *studies, check = (
+        replace(read_publication(ROOT / "results" / "published" / f"{name}.json"), engine=engine)
+        for name, engine in zip(names, engines, strict=True)
+    )
+    text = format_highlights(Predictions(SETS, 0), *studies, None, check)
+    assert re.findall(r"our (\S+) study", text) == words
+
+
+def test_readme_has_at_most_five_headlines_of_four_sentences():
+    section = (ROOT / "README.md").read_text().split("## Headline figures\n")[1].split("\n## ")[0]
+    headlines = re.findall(r"^\* .+", section, re.MULTILINE)
+    assert 0 < len(headlines) <= 5
+    for headline in headlines:
+        assert len(re.findall(r"\.\**(?: |$)", headline)) <= 4, headline
+
+
+def test_artefact_page_links_to_the_values_of_each_headline():
+    """`test_headline_figures_match_manual` checks that the linked page has those values."""
+    readme, artefact = (
+        (ROOT / page).read_text().split("## Headline figures\n")[1].split("\n## ")[0]
+        for page in ("README.md", "docs/artefact.md")
+    )
+    headlines = re.findall(r"^\* .+", readme, re.MULTILINE)
+    rows = re.findall(r"^\| \[.+", artefact, re.MULTILINE)
+    assert headlines
+    for headline, row in zip(headlines, rows, strict=True):
+        (link,) = re.findall(r"\(docs/([^)]+)\)", headline)
+        assert f"]({link})" in row, headline
