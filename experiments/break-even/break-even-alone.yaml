@@ -18,6 +18,13 @@ matrix:
       tune.momentum: [0.9]
       tune.effective_lr: {min: 0.02, max: 0.6}
     Adam: {workload.optimiser: adam, workload.lr: 0.001, tune.lr: {min: 0.0003, max: 0.01}}
+    Muon:
+      workload.optimiser: muon
+      workload.lr: 0.02
+      tune.lr: {min: 0.003, max: 0.1}
+      tune.space.*.optimiser_options.adamw_lr: {min: 0.0003, max: 0.01}
+      tune.space.latest.batch_size: {min: 8, max: 256}
+      tune.space.averaged.batch_size: {min: 8, max: 256}
 
 algorithms:
   - centralised: {label: latest}

@@ -20,15 +20,19 @@ matrix:
       network.slowdown: 2
       tune.space.*.local_steps: {min: 10, max: 100}
       tune.space.diloco.outer_lr: {min: 0.2, max: 1.3}    # widened
+      tune.space.diloco-muon.outer_lr: {min: 0.2, max: 1.3}
     2:
       relax.bandwidth: 2
       tune.space.*.local_steps: {min: 6, max: 60}
       tune.space.diloco.outer_lr: {min: 0.2, max: 1.3}    # widened
+      tune.space.diloco-muon.outer_lr: {min: 0.2, max: 1.3}
       tune.space.diloco.outer_momentum: {min: 0.7, max: 0.97}    # widened after the second search
+      tune.space.diloco-muon.outer_momentum: {min: 0.7, max: 0.97}
     8:
       relax.bandwidth: 8
       tune.space.*.local_steps: {min: 5, max: 50}
       tune.space.diloco.outer_lr: {min: 0.2, max: 1.3}    # widened
+      tune.space.diloco-muon.outer_lr: {min: 0.2, max: 1.3}
       tune.space.netmax.lr: {min: 0.02, max: 0.6}    # widened, to effective rates of up to 6
       tune.space.netmax.consensus_fraction: {min: 0.002, max: 0.9}    # widened
 
@@ -38,8 +42,9 @@ algorithms:
   - fedavg
   - adpsgd: {graph: bipartite}
   - ssgd
-  # These two have momentum in their outer step.
+  # These three have momentum in their outer step.
   - diloco: {sgd_momentum: 0}
+  - diloco: {label: diloco-muon, optimiser: muon}
   - fedavg: {label: fedavgm, server_optimiser: fedavgm, sgd_momentum: 0}
 
 tune:
@@ -49,6 +54,11 @@ tune:
   space:
     adpsgd: {ahead: [1, 4, 0]}
     diloco: {lr: {min: 0.02, max: 0.2}, outer_lr: {min: 0.5, max: 1.3}, outer_momentum: {min: 0.7, max: 0.95}}
+    diloco-muon:
+      lr: {min: 0.004, max: 0.04}
+      optimiser_options: {adamw_lr: {min: 0.0005, max: 0.005}}
+      outer_lr: {min: 0.5, max: 1.3}
+      outer_momentum: {min: 0.7, max: 0.95}
     fedavgm: {lr: {min: 0.02, max: 0.2}, server_momentum: {min: 0.5, max: 0.95}}
 
 seeds: 21..30
