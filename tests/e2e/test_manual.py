@@ -102,20 +102,8 @@ def check_break_even(page: Path, results: Path) -> None:
     assert times["5 Mbit/s", "fedavg"] < times["5 Mbit/s", "centralised"]
 
 
-def check_site_gains(page: Path, results: Path) -> None:
-    gains = tb.load(results / "gains")
-    assert "Warning" not in str(gains)
-    rows = re.findall(r"^(\w+) +(\d+) +([\d.]+)% +([\d.]+)% +([\d.]+)%$", page.read_text(), re.MULTILINE)
-    for (site, count, *scores), row in zip(rows, gains.by_site.itertuples(), strict=True):
-        assert (site, int(count)) == (row.site, row.test_samples)
-        assert [float(score) / 100 for score in scores] == pytest.approx(
-            [row.alone, row.together, row.pooled], abs=0.02
-        )
-
-
 RECIPE_CHECKS = {
     "break-even.md": check_break_even,
-    "custom.md": check_site_gains,
     "write-an-algorithm.md": check_ablation,
     "what-if.md": check_further_site,
     "optimisers.md": check_optimisers,

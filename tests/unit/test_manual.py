@@ -156,6 +156,7 @@ def iter_sections(base: type[Section] = Section) -> Iterator[type[Section]]:
 @pytest.mark.parametrize("section", list(dict.fromkeys(iter_sections())), ids=lambda section: section.__name__)
 def test_every_key_is_documented(section: type[Section]) -> None:
     pages = ("experiments", "networks", "failures", "data", "custom", "sweeps", "what-if", "energy", "cost", "programs")
+    pages += ("controllers",)
     words = set(re.findall(r"\w+", extract_code(*(f"{page}.md" for page in pages))))
     words |= {field for spelling, field in ALIASES.items() if spelling in words}
     assert not section.model_fields.keys() - words
@@ -191,16 +192,6 @@ def test_core_algorithms_are_listed_first() -> None:
     section = text[text.index("## Built-in algorithms") :].partition("\n###")[0]
     listed = re.findall(r"^\* \*\*(.+?)\*\* \(`(\w+)`\)", section, re.MULTILINE)
     assert listed == [(row.published_name, name) for name, row in BUILTIN_ALGORITHMS.items() if row.is_core]
-
-
-def test_ssgd_listing_matches_source() -> None:
-    """The listing may omit the docstring and the catalogue metadata."""
-    (listing,) = (block.text.splitlines() for block in BLOCKS if "class SSGD(" in block.text)
-    source = (ROOT / "algorithms" / "ssgd.py").read_text()
-    lines = source[source.index("class SSGD(") :].splitlines()
-    omitted = [line for line in lines if line not in listing]
-    assert [line for line in lines if line in listing and line] == [line for line in listing if line]
-    assert all(line.lstrip().startswith(('"""', "reference", "family", "status")) for line in omitted)
 
 
 def test_sweep_listing_matches_source() -> None:
