@@ -20,7 +20,7 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
-from ruamel.yaml import YAML
+import yaml
 
 from testbed.record import load
 
@@ -78,7 +78,7 @@ def compare_simgrid(program: str, num_workers: int) -> None:
 
 def compare_ns3(program: str, work_dir: Path, full_size: bool) -> None:
     """Benchmark the virtual engine against ns-3 and print the result."""
-    experiment = YAML(typ="safe").load(QUICKSTART) | {"algorithms": ["fedavg"], "seeds": [1], "fair": False}
+    experiment = yaml.safe_load(QUICKSTART.read_text()) | {"algorithms": ["fedavg"], "seeds": [1], "fair": False}
     if full_size:
         experiment["workload"]["payload"] = "resnet18"
         experiment["horizon"] |= {"rounds": 1, "time": "300 s"}

@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from ruamel.yaml import YAML
+import yaml
 
 from tests.containers.compose import is_current
 from tests.support.timeout import TIMEOUT
@@ -30,7 +30,7 @@ def test_windows_checkout_has_unix_line_endings(tmp_path: Path) -> None:
 
 
 def test_bind_mounts_have_shared_selinux_label() -> None:
-    services = YAML(typ="safe").load(ROOT / "docker-compose.yml")["services"]
+    services = yaml.safe_load((ROOT / "docker-compose.yml").read_text())["services"]
     mounts = {mount for service in services.values() for mount in service.get("volumes", [])}
     options = {source: flags for source, _, *flags in (mount.split(":") for mount in mounts)}
     assert len(mounts) == len(options)

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 import typer.main
+import yaml
 from markdown.extensions.toc import slugify
-from ruamel.yaml import YAML
 
 from testbed.api import Node
 from testbed.cli import app
@@ -63,7 +63,7 @@ def test_yaml_example_is_valid(block: Block, text: str, tmp_path: Path) -> None:
         with chdir(tmp_path):
             runpy.run_path("make_data.py")
     (tmp_path / "Abilene.gml").write_text(GRAPH)
-    keys = YAML(typ="safe").load(text)
+    keys = yaml.safe_load(text)
     file = tmp_path / "example.yaml"
     if "device" in keys:
         file.write_text(text)
@@ -104,7 +104,7 @@ def test_documented_command_exists(argv: list[str]) -> None:
             targets = re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)
             assert rest[0] in targets
         elif arg == "compose":
-            services = YAML(typ="safe").load(ROOT / "docker-compose.yml")["services"]
+            services = yaml.safe_load((ROOT / "docker-compose.yml").read_text())["services"]
             names = [
                 token
                 for token in rest

@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from ruamel.yaml import YAML
+import yaml
 
 from testbed.engines.virtual.kernel import build, recipe, sources
 
 ROOT = Path(__file__).parents[2]
-WORKFLOW = YAML(typ="safe").load(ROOT / ".github/workflows/test.yml")
+WORKFLOW = yaml.safe_load((ROOT / ".github/workflows/test.yml").read_text())
 JOB = WORKFLOW["jobs"]["test"]
 
 
@@ -29,7 +29,7 @@ def test_runs_the_test_command_of_the_readme_and_then_saves_the_kernel() -> None
 
 
 def test_runs_all_tests_every_week() -> None:
-    (schedule,) = WORKFLOW["on"]["schedule"]
+    (schedule,) = WORKFLOW[True]["schedule"]  # YAML 1.1 reads the key "on" as a Boolean
     _, _, day, month, weekday = schedule["cron"].split()
     assert day == month == "*" and weekday.isdigit()
     (step,) = (step for step in JOB["steps"] if step.get("run", "").endswith(" test-all"))

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Iterable
-from contextlib import suppress
 
 import numpy as np
-import yaml
 
+from testbed.spec.parsing.yaml_loader import format_yaml
 from testbed.spec.table_reference import TableReference
 from testbed.spec.user_code import LORA_HINT
 from testbed.workload.datasets.base import Array, DatasetError
@@ -146,11 +144,4 @@ def _is_prose(cells: list[str]) -> bool:
 
 def format_yaml_list(items: Iterable[str]) -> str:
     """Format distinct strings as a YAML list, with quotation marks only where they are needed."""
-    return f"[{', '.join(map(_quote, dict.fromkeys(items)))}]"
-
-
-def _quote(text: str) -> str:
-    with suppress(yaml.YAMLError, ValueError):
-        if yaml.safe_load(f"[{text}]") == [text] and not text[0].isdigit():
-            return text
-    return json.dumps(text, ensure_ascii=False) if "'" in text else f"'{text}'"
+    return format_yaml(list(dict.fromkeys(items)), flow_style=True).strip()

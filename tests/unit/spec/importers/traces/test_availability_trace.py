@@ -5,8 +5,8 @@ from math import inf
 from pathlib import Path
 
 import pytest
+import yaml
 from pydantic import ValidationError
-from ruamel.yaml import YAML
 
 from testbed.spec.parsing.traces import Outages
 from testbed.spec.sections.failures import TraceSection
@@ -18,7 +18,7 @@ ONE = {"": ((20, 40),)}
 
 def load(root: Path, text: str, *keys: str) -> dict[str, Outages]:
     (root / "log").write_text(text)
-    section = YAML(typ="safe").load("\n".join(["trace: log", *keys]))
+    section = yaml.safe_load("\n".join(["trace: log", *keys]))
     return TraceSection.model_validate(section, context=root).trace.machines
 
 
