@@ -21,6 +21,7 @@ from testbed.record.json_file import read_json
 from testbed.record.run_dir import RunDir
 from testbed.runner.reuse.staleness import warn_once
 from testbed.spec.engines import ENGINES
+from testbed.spec.parsing.diagnostics import format_unknown
 
 if TYPE_CHECKING:
     from testbed.runner.executor import WorkItems
@@ -55,8 +56,6 @@ def find_captures(network: Network, links: tuple[str, ...]) -> tuple[Capture, ..
     Raises:
         UserError: If a name is unknown or ambiguous.
     """
-    from testbed.spec.parsing.diagnostics import format_unknown
-
     index = _index_captures(network)
     captures = []
     for link in links:

@@ -8,6 +8,7 @@ from math import ceil
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from testbed.analysis.quantities import format_duration
 from testbed.engines.timeout import restarts_on_progress
 from testbed.record.progress_file import FILE, read_report
 from testbed.record.run_dir import RunDir
@@ -43,8 +44,6 @@ def format_timeout_warning(runs: Sequence[RunSpec], forecast: RuntimePredictor, 
 
     Real-time runs are exempt, because their timeout starts at the horizon.
     """
-    from testbed.analysis.quantities import format_duration
-
     limited = [run for run in runs if not ENGINES[run.engine].real_time and not restarts_on_progress(timeout, run)]
     overruns = [eta for run in limited if (eta := forecast.predict(run)) > timeout]
     if not overruns:

@@ -10,7 +10,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from testbed.errors import skip_if_read_only
+from testbed.record.annotations.seed_plan import SeedPlan, read_seed_plan, write_seed_plan
 from testbed.record.run_dir import RunDir
+from testbed.runner.reuse.staleness import find_missing_or_stale
+from testbed.spec.sections.seeds import MIN_AUTO_SEEDS, AutoSeeds
 
 if TYPE_CHECKING:
     from testbed.spec.loader.experiment import Experiment
@@ -24,8 +27,6 @@ DECIDING_TABLES = ("metrics", "links", "notes", "spans")
 
 def record_seeds(sweep: Sweep, results: Path) -> None:
     """Store each algorithm's seeds, so that a results directory can be read without its experiment file."""
-    from testbed.record.annotations.seed_plan import SeedPlan, read_seed_plan, write_seed_plan
-
     for config in sweep.configs:
         experiment = config.experiment
         root = results / experiment.name
@@ -51,9 +52,6 @@ def restore_seeds(sweep: Sweep, results: Path) -> Sweep:
 
 def restore_rule(sweep: Sweep, results: Path) -> Sweep:
     """Apply `seeds: auto` to each experiment that last ran with it, although its file has fixed seeds."""
-    from testbed.record.annotations.seed_plan import read_seed_plan
-    from testbed.spec.sections.seeds import AutoSeeds
-
     configs = []
     for config in sweep.configs:
         experiment = config.experiment
@@ -80,9 +78,7 @@ def _map_auto(sweep: Sweep, change: Callable[[Experiment], Experiment]) -> Sweep
 
 
 def _restore_seeds(experiment: Experiment, root: Path) -> Experiment:
-    from testbed.record.annotations.seed_plan import read_seed_plan
     from testbed.record.results import find_run_keys
-    from testbed.spec.sections.seeds import MIN_AUTO_SEEDS
 
     assert experiment.stopping_rule is not None
     plan = read_seed_plan(root)
@@ -106,7 +102,6 @@ def _add_seeds(experiment: Experiment, results: Path, rerun_stale: bool) -> Expe
     from testbed.analysis.measures.inference.contenders import choose_seed_counts
     from testbed.analysis.measures.run_times import get_lead_resolution
     from testbed.runner.reporting.stored_runs import load_runs
-    from testbed.runner.reuse.staleness import find_missing_or_stale
     from testbed.spec.loader.expand import expand
 
     runs = expand(experiment)
@@ -128,8 +123,6 @@ def _add_seeds(experiment: Experiment, results: Path, rerun_stale: bool) -> Expe
 
 def _set_seeds(experiment: Experiment, order: Sequence[int], counts: Mapping[str, int]) -> Experiment:
     """Give each algorithm its number of seeds: first those in `order`, and then the smallest unused ones."""
-    from testbed.spec.sections.seeds import AutoSeeds
-
     assert experiment.stopping_rule is not None
     used = {*order, *_get_tuning_seeds(experiment)}
     total = max(counts.values())

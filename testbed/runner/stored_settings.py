@@ -9,11 +9,13 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from testbed.analysis.algorithm_names import format_algorithm
 from testbed.errors import skip_if_read_only
 from testbed.listing import join_names
 from testbed.record.run_dir import RunDir
 from testbed.runner.tuner.tuning import restore_tuned
 from testbed.spec.loader.expand import expand
+from testbed.spec.loader.matrix import format_cell_name
 from testbed.spec.parsing.diagnostics import SpecError
 
 if TYPE_CHECKING:
@@ -28,8 +30,6 @@ UNMASKED_NAME = "an earlier version named a directory of these results after a c
 
 def list_unmasked_runs(sweep: Sweep, results: Path) -> list[Path]:
     """Return the stored runs of a sweep whose directory is named after a credential."""
-    from testbed.spec.loader.matrix import format_cell_name
-
     paths: list[Path] = []
     for config in (sweep.whole or sweep).configs:
         if config.unmasked_values not in ({}, config.values):
@@ -104,8 +104,6 @@ def _explain_weighting_change(sweep: Sweep, results: Path) -> str:
 
 def _explain_graph_change(sweep: Sweep, results: Path) -> str:
     """Return a sentence on how `fair` changes the graph of stored runs without an edit of their entry, or ""."""
-    from testbed.analysis.algorithm_names import format_algorithm
-
     for config in (sweep.whole or sweep).configs:
         experiment = config.experiment
         if not experiment.fair:

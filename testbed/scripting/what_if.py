@@ -6,6 +6,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from testbed.errors import IncompleteError
+from testbed.runner.events import Listener
 from testbed.scripting.experiment import Experiment, parse_experiment
 from testbed.usercode.inputs.loader_policy import call_loaders_once
 
@@ -97,8 +99,6 @@ def what_if(
         UserError: If the experiment or an argument is invalid, or this machine lacks a requirement.
         RuntimeError: If no algorithm finishes its unchanged runs.
     """
-    from testbed.errors import IncompleteError
-    from testbed.runner.events import Listener
     from testbed.runner.experiment import ExecutionOptions
     from testbed.runner.loading import open_results, select_configs
     from testbed.scripting.progress import create_listener

@@ -22,6 +22,7 @@ from testbed.usercode.file_references import read_sources
 from testbed.usercode.loader import observe
 from testbed.usercode.workload_calls import call_model_code
 from testbed.workload.backends.numpy_mlp import HIDDEN_SIZES
+from testbed.workload.datasets.base import Modality
 from testbed.workload.datasets.cache import ensure_writable
 from testbed.workload.datasets.registry import get_dataset_info, list_workload_code, load_dataset
 from testbed.workload.layout import (
@@ -32,7 +33,9 @@ from testbed.workload.layout import (
     identify_code,
     list_shapes,
 )
-from testbed.workload.models.registry import MODELS
+from testbed.workload.models.registry import MODELS, build_model
+from testbed.workload.seeding import seed_global_rngs
+from testbed.workload.task import resolve_task
 
 _DIRECTORY = Path(__file__).parent
 
@@ -140,10 +143,6 @@ def _store_layers(workload: Workload, path: Path) -> None:
     from testbed.workload.backends.pytorch import TorchBackend
     from testbed.workload.backends.tracing import trace_layers
     from testbed.workload.batch_reader import SAMPLE_SIZE, BatchReader
-    from testbed.workload.datasets.base import Modality
-    from testbed.workload.models.registry import build_model
-    from testbed.workload.seeding import seed_global_rngs
-    from testbed.workload.task import resolve_task
 
     with observe(), seed_global_rngs(0):
         if workload.payload_shapes:  # a run records only the shapes of its payload model, whose data may be missing

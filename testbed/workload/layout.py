@@ -31,6 +31,7 @@ from testbed.workload.backends.numpy_mlp import HIDDEN_SIZES, get_mlp_layout
 from testbed.workload.datasets.cache import ensure_writable
 from testbed.workload.datasets.registry import get_dataset_info, list_workload_code, load_dataset
 from testbed.workload.models.registry import MODELS, build_model
+from testbed.workload.seeding import seed_global_rngs
 
 BUILD_TIMEOUT = 1800.0
 """Timeout for importing PyTorch and building a model, which may involve a download, in seconds."""
@@ -116,7 +117,6 @@ def _compute_layout(model: str, data: str, path: Path) -> None:
     from testbed.workload.backends.pytorch import TorchBackend
     from testbed.workload.batch_reader import BatchReader
     from testbed.workload.models.custom import check_parameters, prepare_precision
-    from testbed.workload.seeding import seed_global_rngs
 
     info = get_dataset_info(data)
 

@@ -19,6 +19,7 @@ from testbed.paths import PROJECT, format_command, list_custom_templates, list_t
 from testbed.spec.builtin_algorithms import resolve_algorithm_name
 from testbed.spec.parsing.diagnostics import format_unknown, quote
 from testbed.system.atomic_write import write_atomically
+from testbed.workload.datasets.registry import get_dataset_info
 
 log = logging.getLogger(__name__)
 MAX_NAME_LENGTH = 30
@@ -120,8 +121,6 @@ def copy_experiment(file: Path, template: str) -> list[Path]:
     Raises:
         TemplateError: If the experiment is unknown or the file cannot be created.
     """
-    from testbed.workload.datasets.registry import get_dataset_info
-
     custom = list_custom_templates()
     paths = list_templates() | custom
     if template not in paths:

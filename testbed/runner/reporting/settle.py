@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from testbed.record.provenance.invocation import read_command
 from testbed.runner.run_command import sets_key
+from testbed.spec.sections.seeds import StoppingRule
 
 if TYPE_CHECKING:
     from testbed.analysis.measures.summary import Summary
@@ -39,8 +40,6 @@ def choose_interval(sweep: SweepSummary) -> str:
 
 def choose_seeds(sweep: SweepSummary) -> str:
     """Return the value of `seeds` that would settle a result, or an empty string if more seeds would not help."""
-    from testbed.spec.sections.seeds import StoppingRule
-
     unsettled = [summary for _, summary in sweep.configs if _needs_seeds(summary)]
     if not unsettled or any(axis.startswith("seeds") for axis in sweep.axes):
         return ""
@@ -57,8 +56,6 @@ def choose_seeds(sweep: SweepSummary) -> str:
 
 def _extend_seeds(seeds: set[int]) -> str:
     """Return twice as many seeds, including the present ones, or an empty string if these are many already."""
-    from testbed.spec.sections.seeds import StoppingRule
-
     count = min(max(2 * len(seeds), MIN_ADVISED_SEEDS), StoppingRule.max_seeds)
     if count <= len(seeds):
         return ""

@@ -9,15 +9,21 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from testbed.analysis.algorithm_names import mark_derived
 from testbed.errors import UserError, skip_if_read_only
+from testbed.node.algorithm_loader import find_algorithm, find_original
 from testbed.record.annotations.descriptions import AlgorithmDescription, write_descriptions
 from testbed.record.annotations.display_names import write_display_names
+from testbed.record.annotations.energy import write_power
 from testbed.record.annotations.plotted_metrics import write_plotted_metrics
+from testbed.record.annotations.pricing import write_pricing
 from testbed.record.annotations.tuned_entries import write_tuned_entries
 from testbed.record.json_file import read_json
 from testbed.record.provenance.collect import Provenance, hash_user_files
+from testbed.record.provenance.experiment_file import describe_edited_file, has_source, write_source
 from testbed.record.provenance.pooling import diff_shared_code
 from testbed.record.run_dir import RunDir
+from testbed.record.tables import TABLES
 from testbed.spec.hidden_values import mask_hyperparameters
 from testbed.spec.run import AlgorithmConfig, RunSpec
 from testbed.usercode.confinement.execution import confine_user_code
@@ -57,9 +63,6 @@ def update_targets(
 
 def update_annotations(sweep: Sweep, results: Path) -> None:
     """Store the current settings that repeat no run: power parameters, prices, names, plots and `tuned`."""
-    from testbed.record.annotations.energy import write_power
-    from testbed.record.annotations.pricing import write_pricing
-
     for config in sweep.configs:
         root = results / config.experiment.name
         if root.is_dir():
@@ -88,8 +91,6 @@ def _describe_classes(runs: Sequence[RunSpec]) -> list[AlgorithmDescription]:
 
 
 def _describe_class(config: AlgorithmConfig) -> AlgorithmDescription:
-    from testbed.analysis.algorithm_names import mark_derived
-    from testbed.node.algorithm_loader import find_algorithm, find_original
 
     cls = find_algorithm(config)
     kinds = (int, float)  # a default string could be a credential from the environment
@@ -102,8 +103,6 @@ def _describe_class(config: AlgorithmConfig) -> AlgorithmDescription:
 
 def update_source(sweep: Sweep, results: Path) -> None:
     """Record the experiment's file, once the stored runs are known to agree with it."""
-    from testbed.record.provenance.experiment_file import has_source, write_source
-
     root = results / sweep.name
     if sweep.only and has_source(root):  # the other runs were not compared with the file
         return
@@ -147,7 +146,6 @@ def add_stale_warnings(records: Results, runs: Sequence[RunSpec] = ()) -> Result
     """
     from testbed.analysis.text.tuning import list_outdated_settings
     from testbed.engines.inputs import collect_user_inputs
-    from testbed.record.provenance.experiment_file import describe_edited_file
 
     requested = {run.algorithm.label: run for run in runs}
     run_dirs = {str(run.algorithm): RunDir(Path(str(run.path))) for run in records.done.itertuples()}
@@ -211,7 +209,6 @@ def load_complete_results(experiment: Experiment, results: Path, tables: Collect
         UserError: If a run is missing, unreadable, cannot be pooled or has no evaluations.
     """
     from testbed.record import load_results
-    from testbed.record.tables import TABLES
 
     runs, tables = list_expected_runs(experiment), tuple(TABLES) if tables is None else {"metrics", *tables}
     records = load_results(results, experiment.name, runs, tables).only(runs)

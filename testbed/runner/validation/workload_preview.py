@@ -9,6 +9,7 @@ from contextlib import redirect_stderr, redirect_stdout, suppress
 
 from testbed.analysis.measures.validity.weighting import compute_imbalance
 from testbed.analysis.preview import WorkloadPreview
+from testbed.compute.snapshot import Snapshot, evaluate
 from testbed.engines.inputs import describe_data
 from testbed.errors import UserError
 from testbed.spec.metric import METRICS
@@ -16,6 +17,7 @@ from testbed.spec.run import RunSpec
 from testbed.usercode.workload_calls import call_workload_code
 from testbed.workload.backends.base import is_customised, needs_torch
 from testbed.workload.datasets.registry import get_dataset_info, get_partition_info, list_workload_code
+from testbed.workload.objective import Objective
 from testbed.workload.partition.shards import partition_dataset
 from testbed.workload.task import resolve_task
 
@@ -93,9 +95,6 @@ def _count_samples(runs: Sequence[RunSpec]) -> list[tuple[str, int, str, int]]:
 
 def _score_initial_model(run: RunSpec) -> list[float]:
     """Return the score of a run's initial model, or no score if it is undefined or takes too long."""
-    from testbed.compute.snapshot import Snapshot, evaluate
-    from testbed.workload.objective import Objective
-
     with redirect_stdout(io.StringIO()):  # of custom code
         objective = Objective.from_run(run)
         stop = time.monotonic() + EVALUATION_TIMEOUT

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from testbed.engines.preflight import require_kernel, require_workload
 from testbed.errors import UserError
 from testbed.record.annotations.calibration import PROBES_DIR, Calibration, write_calibration
 from testbed.record.run_dir import lock_experiment
@@ -19,6 +20,7 @@ from testbed.runner.reuse.staleness import find_pending_runs
 from testbed.runner.tuner.tuning import apply_tuning
 from testbed.runner.validation.smoke_test import run_smoke_tests
 from testbed.spec.run import RunSpec
+from testbed.tools.calibrate.plan import build_probes, select_first_seed
 
 if TYPE_CHECKING:
     from testbed.spec.loader.experiment import Experiment
@@ -39,9 +41,7 @@ class CalibrationResult:
 
 def calibrate(file: Path, results: Path, jobs: int | None, timeout: float, listener: Listener) -> CalibrationResult:
     """Run an experiment's first seed and the network probes on both engines, and compare their times."""
-    from testbed.engines.preflight import require_kernel, require_workload
     from testbed.engines.virtual.capacity import require_memory
-    from testbed.tools.calibrate.plan import build_probes, select_first_seed
     from testbed.workload.layout import get_model_bytes
 
     experiments = {engine: _read_tuned(file, engine, results) for engine in ("virtual", "sim")}

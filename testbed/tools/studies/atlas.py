@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from testbed.errors import UserError, convert_write_errors
+from testbed.node.algorithm_loader import list_algorithm_names
 from testbed.paths import EXPERIMENTS, format_command, strip_installation
 from testbed.runner.experiment import ExecutionOptions, run_experiment
 from testbed.runner.loading import (
@@ -20,7 +21,10 @@ from testbed.runner.loading import (
 )
 from testbed.runner.reporting.stored_runs import compare
 from testbed.spec.catalogue import is_path
+from testbed.spec.loader.experiment_name import derive_name
 from testbed.spec.parsing.diagnostics import SpecError
+from testbed.spec.parsing.encoding import read_text
+from testbed.spec.parsing.yaml_loader import Document, read_yaml
 from testbed.tools.studies.common import require_finished, shorten_path, write_markdown
 from testbed.tools.studies.subsets import build_subset
 
@@ -46,9 +50,6 @@ def add_to_atlas(
     Raises:
         UserError: If the algorithm or the baseline is invalid, or no run finishes.
     """
-    from testbed.node.algorithm_loader import list_algorithm_names
-    from testbed.spec.loader.experiment_name import derive_name
-    from testbed.spec.parsing.yaml_loader import Document, read_yaml
     from testbed.tools.studies.leaderboard import compute_ranks, read_reference_times
 
     file = find_builtin_experiment(file) or file
@@ -113,7 +114,6 @@ def write_atlas(file: Path, results: Path, page: Path, engine: str | None = None
         UserError: If runs are missing.
     """
     from testbed.analysis.figures.comparison import save_figure
-    from testbed.spec.parsing.encoding import read_text
     from testbed.tools.studies.pages.atlas import TITLE, render_atlas
     from testbed.tools.studies.profile_figure import plot_performance_profile
 

@@ -13,6 +13,7 @@ from testbed.record.symlinks import check_paths
 from testbed.runner.loading import read_experiment
 from testbed.spec.metric import METRICS
 from testbed.spec.parsing.diagnostics import format_unknown
+from testbed.tools.studies.claim_schema import read_claims
 from testbed.tools.studies.common import SIM_ENGINE, shorten_path, summarise_study, write_markdown
 
 if TYPE_CHECKING:
@@ -37,7 +38,6 @@ class ClaimsResult:
 
 def evaluate_claims(file: Path, results: Path, engine: str | None = None) -> ClaimsResult:
     """Evaluate a claims file and write a Markdown page of the same name to the results directory."""
-    from testbed.tools.studies.claim_schema import read_claims
     from testbed.tools.studies.pages import claims as markdown
     from testbed.tools.studies.pages.claim_grid import combine_verdicts, evaluate_grid, render_grid_claim
 

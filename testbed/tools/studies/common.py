@@ -17,6 +17,7 @@ from testbed.runner.loading import build_no_results_error, format_run_command
 from testbed.runner.reuse.finished_runs import list_provenance_warnings, load_complete_results, update_targets
 from testbed.runner.reuse.staleness import find_pending_runs
 from testbed.runner.tuner.tuning import apply_tuning, list_trials
+from testbed.runner.validation.scale_check import update_scale_errors
 from testbed.spec.spec_yaml import write_spec_yaml
 from testbed.system.atomic_write import write_atomically
 
@@ -63,7 +64,6 @@ def summarise_study(file: Path, sweep: Sweep, results: Path, engine: str | None,
         UserError: If runs are unfinished or have different settings.
     """
     from testbed.analysis.comparison import summarise_sweep
-    from testbed.runner.validation.scale_check import update_scale_errors
     from testbed.tools.studies.pages.claims import StudySummary
 
     trials = list_trials(sweep, results)

@@ -20,6 +20,8 @@ from typing import Any
 from pydantic import ConfigDict, TypeAdapter
 
 from testbed.analysis.checks.summaries import restore_caveats
+from testbed.analysis.comparison import summarise_sweep
+from testbed.analysis.measures.retarget import retarget
 from testbed.analysis.sweep import SweepSummary
 from testbed.engines.virtual.kernel.lookup import read_metadata
 from testbed.engines.virtual.kernel.recipe import compute_guest_digest
@@ -29,6 +31,8 @@ from testbed.record.json_file import read_json
 from testbed.record.revisions import REVISION_LOG, get_revision, list_components
 from testbed.record.run_dir import RunDir
 from testbed.runner.loading import read_experiment
+from testbed.runner.reporting.generated_files import read_partial_note
+from testbed.runner.reporting.stored_runs import load_comparison
 from testbed.runner.reuse.finished_runs import load_complete_results
 from testbed.runner.tuner.tuning import apply_tuning, list_trials
 from testbed.spec.hidden_values import mask_hidden_values
@@ -157,8 +161,6 @@ def publish(
 
 
 def _summarise_target(sweep: Sweep, results: Path, target: float) -> SweepSummary:
-    from testbed.analysis.comparison import summarise_sweep
-    from testbed.analysis.measures.retarget import retarget
 
     configs = []
     for config in sweep.configs:
@@ -173,8 +175,6 @@ def _summarise_target(sweep: Sweep, results: Path, target: float) -> SweepSummar
 def _read_figure(path: Path, sweep: Sweep, results: Path) -> bytes:
     """Return the main figure. A partial one is redrawn without that mark, since its page gives the command."""
     from testbed.analysis.figures.comparison import save_figure
-    from testbed.runner.reporting.generated_files import read_partial_note
-    from testbed.runner.reporting.stored_runs import load_comparison
 
     if not read_partial_note(path.parent):
         return path.read_bytes()
