@@ -15,7 +15,7 @@ import torch
 from testbed.spec.metric import CLASSIFICATION_METRICS, MetricConfig
 from testbed.usercode.errors import UserCodeError, describe_type, format_call_error
 from testbed.usercode.loader import load_function
-from testbed.workload.backends.pytorch import BatchScores, assign_rows
+from testbed.workload.backends.batch_scores import BatchScores, assign_rows
 from testbed.workload.datasets.base import Array
 from testbed.workload.steps.criterion import Prediction, Task
 from testbed.workload.steps.observation import BroadcastError, LabelTracker, confirm_broadcasts, differ_by_unit_axes

@@ -11,7 +11,8 @@ import numpy as np
 import torch
 
 from testbed.usercode.errors import UserCodeError
-from testbed.workload.backends.pytorch import BatchScores, TorchBackend
+from testbed.workload.backends.batch_scores import BatchScores
+from testbed.workload.backends.pytorch import TorchBackend
 from testbed.workload.batch_reader import BatchReader
 from testbed.workload.rescorings import Rescoring
 from testbed.workload.seeding import seed_global_rngs
