@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from functools import cache
-from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-from docs.generators.summary_file import read_summary
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, compute_estimate
 from testbed.analysis.measures.inference.significance import compute_speedup, is_significantly_faster
 from testbed.analysis.measures.inference.speedup import Speedup
@@ -24,6 +22,9 @@ MAIN_TARGET = 0.86
 BANDWIDTH = "bandwidth"
 OPTIMISER = "optimiser"
 """The axes of the sweep, and of the single worker's experiment."""
+MUON = "Muon"
+MUON_ENTRY = "diloco-muon"
+"""The single worker's optimiser and the sweep's entry that use Muon."""
 
 
 @dataclass(frozen=True)
@@ -65,37 +66,6 @@ class SingleWorker(NamedTuple):
     row: AlgorithmSummary
 
 
-@dataclass(frozen=True)
-class PlainLoop:
-    """The results of `experiments/break-even/muon.py`."""
-
-    settings: Mapping[str, Mapping[str, float]]
-    """The selected settings, by optimiser."""
-    rows: Mapping[tuple[str, float], AlgorithmSummary]
-    """The times, by optimiser and target."""
-
-    @classmethod
-    def read(cls, path: Path) -> PlainLoop:
-        """Read the stored results."""
-
-        def parse(content: dict[str, Any]) -> PlainLoop:
-            settings = {}
-            rows = {}
-            for name, result in content["optimisers"].items():
-                settings[name] = result["settings"]
-                for target, times in result["times"].items():
-                    by_seed = {int(seed): float(time) for seed, time in times.items()}
-                    row = summarise_times(name, by_seed, content["time_limit"], content["evaluate_every"])
-                    rows[name, float(target)] = row
-            return cls(settings, rows)
-
-        return read_summary(path, parse)
-
-    def list_changes(self) -> list[str]:
-        """Return no changes, since the loop does not train with the testbed."""
-        return []
-
-
 def summarise_times(label: str, times: dict[int, float], limit: float, resolution: float) -> AlgorithmSummary:
     """Summarise times to target by seed, which are infinite for a run that reached `limit` first."""
     num_reached = sum(map(math.isfinite, times.values()))
@@ -110,6 +80,21 @@ def select_target(publication: Publication, target: float) -> SweepSummary:
     """Return the summary of a sweep for its own target, or for one of its other targets."""
     _, first = publication.sweep.configs[0]
     return publication.sweep if math.isclose(first.target, target) else publication.other_targets[target]
+
+
+def drop_muon(publication: Publication) -> Publication:
+    """Return the summary of either experiment without the times of Muon."""
+
+    def drop(sweep: SweepSummary) -> SweepSummary:
+        configs = []
+        for values, summary in sweep.configs:
+            if values.get(OPTIMISER) != MUON:
+                rows = tuple(row for row in summary.algorithms if row.algorithm != MUON_ENTRY)
+                configs.append((values, replace(summary, algorithms=rows)))
+        return replace(sweep, configs=tuple(configs))
+
+    other_targets = {target: drop(sweep) for target, sweep in publication.other_targets.items()}
+    return replace(publication, sweep=drop(publication.sweep), other_targets=other_targets)
 
 
 def list_single_workers(alone: Publication, target: float) -> list[SingleWorker]:

@@ -15,8 +15,8 @@ from docs.generators.break_even import (
     MAIN_TARGET,
     OPTIMISER,
     TARGETS,
-    PlainLoop,
     Point,
+    drop_muon,
     find_break_even,
     list_points,
     list_single_workers,
@@ -25,14 +25,13 @@ from docs.generators.break_even import (
 from testbed.analysis.figures.drawing import paper_layout as paper
 from testbed.analysis.figures.drawing.styles import BLACK, GREY, Style, assign_styles
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
-from testbed.analysis.measures.inference.significance import compute_speedup
 from testbed.analysis.text.formatting import format_markdown_table
 from testbed.analysis.text.outcomes import format_outcome, format_short_speedup, format_speedup, format_time_to_target
 from testbed.listing import join_names
 from testbed.tools.studies.published import Publication
 
 MIN_HEADLINE_SPEEDUP = 1.5
-"""Speedup over the single worker below which the study has no headline."""
+"""Speedup over the single worker below which the headline claims no gain."""
 NAMES = {
     "nbsync": "NBSync",
     "netmax": "NetMax",
@@ -40,14 +39,14 @@ NAMES = {
     "adpsgd": "AD-PSGD + `ahead` (extension)",
     "ssgd": "SSGD",
     "diloco": "DiLoCo",
+    "diloco-muon": "DiLoCo + Muon",
     "fedavgm": "FedAvg + server momentum (extension)",
 }
 MODELS = {"averaged": "average of its recent models", "latest": "latest model"}
 """What the single worker's entries score."""
-MUON = "muon"
 MARKER_SPACING = 1.06
 """Factor between the ratios at which neighbouring entries are drawn, so that their intervals do not overlap."""
-TIME_TICKS = (300, 500, 1000, 2000, 3600)
+TIME_TICKS = (100, 200, 500, 1000, 2000, 3600)
 
 
 def _list_points(sweep: Publication, alone: Publication, target: float = MAIN_TARGET) -> dict[str, list[Point]]:
@@ -75,65 +74,77 @@ def _describe_break_even(points: Sequence[Point]) -> str:
         ratios = f"up to {_format_ratio(faster[-1].ratio)}"
     text = f"They are faster if sending a model over the slowest link takes {ratios} times as long as a training step"
     first_slower = find_break_even(points).first_slower
+    if first_slower is None and points[-1].is_faster:
+        return f"{text}, and we tried no slower links"
     if first_slower is None:
         return f"{text}, and not significantly slower at {_format_ratio(points[-1].ratio)} times"
     return f"{text}, and slower at {_format_ratio(first_slower)} times"
 
 
-def _describe_optimisers(fastest: Point, alone: Publication, loop: PlainLoop) -> str:
-    """Name the single worker's optimisers, and compare one worker that has Muon with the fastest entry."""
+def _describe_optimisers(sweep: Publication, alone: Publication, format_gain: Callable[[Point], str]) -> str:
+    """Name the single worker's optimisers, and state what the entries without Muon achieve."""
     optimisers = join_names([values[OPTIMISER] for values, _ in alone.sweep.configs])
-    point = replace(fastest, single=loop.rows[MUON, MAIN_TARGET])
-    relation = "as fast as"
-    if point.is_faster:
-        relation = "still slower than"
-    elif point.is_slower:
-        relation = "faster than"
+    best = list_single_workers(alone, MAIN_TARGET)[0].optimiser
+    against_any = _find_fastest(_list_points(drop_muon(sweep), alone))
+    against_equal = _find_fastest(_list_points(drop_muon(sweep), drop_muon(alone)))
     return (
-        f"We tuned the single worker with {optimisers}. "
-        f"With the Muon optimiser, one worker is {relation} these eight at their best without it."
+        f"We tuned the single worker with {optimisers}, and it is fastest with {best}. "
+        f"Without Muon, the best speedup of eight workers is {format_gain(against_any)} over it, "
+        f"and {format_gain(against_equal)} over a worker that also lacks Muon."
     )
 
 
-def _has_headline(fastest: Point) -> bool:
+def _is_clear_gain(fastest: Point) -> bool:
     return fastest.is_faster and fastest.single.time.value >= MIN_HEADLINE_SPEEDUP * fastest.entry.time.value
 
 
-def format_break_even_headline(sweep: Publication, alone: Publication, loop: PlainLoop) -> str:
-    """Format the README's headline, which is empty unless an entry is clearly faster than the single worker."""
+def format_break_even_headline(sweep: Publication, alone: Publication) -> str:
+    """Format the README's headline."""
     points = _list_points(sweep, alone)
     fastest = _find_fastest(points)
-    if not _has_headline(fastest):
-        return ""
     label = fastest.entry.algorithm
-    return (
-        f"**Eight workers with {NAMES[label]} train up to {_format_factor(fastest)} times as fast as one worker that "
-        f"has all the data,** in [our simulated study](docs/break-even.md) of a small MLP that reaches "
-        f"{MAIN_TARGET:.0%} on Fashion-MNIST. {_describe_break_even(points[label])}. "
-        f"{_describe_optimisers(fastest, alone, loop)}"
+    study = (
+        f"in [our simulated study](docs/break-even.md) of a small MLP that reaches {MAIN_TARGET:.0%} on Fashion-MNIST"
     )
+    if _is_clear_gain(fastest):
+        verdict = (
+            f"**Eight workers with {NAMES[label]} train up to {_format_factor(fastest)} times as fast as one worker "
+            f"that has all the data,** {study}. {_describe_break_even(points[label])}."
+        )
+    else:
+        verdict = (
+            f"**Eight workers have no clear lead over one worker that has all the data,** {study}. "
+            f"Their best speedup is {format_speedup(fastest.speedup)}, with {NAMES[label]}."
+        )
+    return f"{verdict} {_describe_optimisers(sweep, alone, lambda point: f'{_format_factor(point)}x')}"
 
 
-def format_break_even_result(sweep: Publication, alone: Publication, loop: PlainLoop) -> str:
-    """Format the page's first paragraph."""
+def format_break_even_result(sweep: Publication, alone: Publication) -> str:
+    """Format the page's first two paragraphs."""
     points = _list_points(sweep, alone)
     fastest = _find_fastest(points)
-    if not _has_headline(fastest):
-        return (
-            f"**At no bandwidth does an entry reach {MAIN_TARGET:.0%} accuracy significantly sooner than one tuned "
-            f"worker, and at least {MIN_HEADLINE_SPEEDUP} times as fast.**"
-        )
     label = fastest.entry.algorithm
+    times = (
+        f"take {format_outcome(fastest.entry)} instead of {format_outcome(fastest.single)}, "
+        f"a speedup of {format_speedup(fastest.speedup)}"
+    )
+    if _is_clear_gain(fastest):
+        verdict = (
+            f"**Eight workers with {NAMES[label]} train an MLP to {MAIN_TARGET:.0%} on Fashion-MNIST up to "
+            f"{_format_factor(fastest)} times as fast as one worker that has all the data.** "
+            f"At their best bandwidth, they {times}. {_describe_break_even(points[label])}."
+        )
+    else:
+        verdict = (
+            f"**Eight workers have no clear lead over one worker that has all the data,** when they train an MLP to "
+            f"{MAIN_TARGET:.0%} on Fashion-MNIST. A clear lead is a significant speedup of at least "
+            f"{MIN_HEADLINE_SPEEDUP}x. At their best bandwidth, eight workers with {NAMES[label]} {times}."
+        )
     others = [items for other, items in points.items() if other != label]
     num_faster = sum(any(point.is_faster for point in items) for items in others)
     return (
-        f"**Eight workers with {NAMES[label]} train an MLP to {MAIN_TARGET:.0%} on Fashion-MNIST up to "
-        f"{_format_factor(fastest)} times as fast as one worker that has all the data.** "
-        f"At their best bandwidth, they take {format_outcome(fastest.entry)} instead of "
-        f"{format_outcome(fastest.single)}, a speedup of {format_speedup(fastest.speedup)}. "
-        f"{_describe_break_even(points[label])}. "
-        f"Of the other {len(others)} algorithms, {num_faster} beat the single worker at some bandwidth. "
-        f"{_describe_optimisers(fastest, alone, loop)}"
+        f"{verdict} Of the other {len(others)} entries, {num_faster or 'none'} beat the single worker at one or more "
+        f"bandwidths.\n\n{_describe_optimisers(sweep, alone, lambda point: format_speedup(point.speedup))}"
     )
 
 
@@ -183,23 +194,6 @@ def format_break_evens(sweep: Publication, alone: Publication) -> str:
     return format_markdown_table(["Break-even (highest speedup)", *(f"{target:.0%}" for target in TARGETS)], rows)
 
 
-def format_muon(sweep: Publication, alone: Publication, loop: PlainLoop) -> str:
-    """Compare the plain loop's time with those of the single worker and of the fastest entry."""
-    fastest = _find_fastest(_list_points(sweep, alone))
-    label = fastest.entry.algorithm
-    muon = loop.rows[MUON, MAIN_TARGET]
-    nesterov = loop.rows["nesterov", MAIN_TARGET]
-    against_muon = list_points(sweep, muon, MAIN_TARGET)[label]
-    ratios = [_format_ratio(point.ratio) for point in against_muon if point.is_slower]
-    slower = f"At ratios of {join_names(ratios)}, {NAMES[label]} is significantly slower. " if ratios else ""
-    return (
-        f"With `torch.optim.Muon`, one worker reaches {MAIN_TARGET:.0%} in {format_time_to_target(muon)}. "
-        f"{NAMES[label]}'s best speedup over it is {format_speedup(compute_speedup(fastest.entry, muon))}. {slower}"
-        f"With Nesterov momentum and a search of its own, the same loop takes {format_time_to_target(nesterov)}. "
-        f"Against that, the best speedup is {format_speedup(compute_speedup(fastest.entry, nesterov))}."
-    )
-
-
 def format_times(sweep: Publication, alone: Publication) -> str:
     """Format a table of times for each target."""
     tables = []
@@ -211,7 +205,8 @@ def format_times(sweep: Publication, alone: Publication) -> str:
 
 
 def _format_settings(settings: Mapping[str, Any]) -> str:
-    return ", ".join(f"{key} {value:g}" for key, value in settings.items() if value is not None)
+    named = {key.removeprefix("optimizer_options."): value for key, value in settings.items()}
+    return ", ".join(f"{key} {value:g}" for key, value in named.items() if value is not None)
 
 
 def _list_selections(publication: Publication) -> Iterable[tuple[Mapping[str, str], str, str]]:
@@ -221,8 +216,8 @@ def _list_selections(publication: Publication) -> Iterable[tuple[Mapping[str, st
             yield values, label, _format_settings(selection.settings)
 
 
-def format_single_workers(alone: Publication, loop: PlainLoop) -> str:
-    """Format the settings and the times of the single worker, and of the plain loop."""
+def format_single_workers(alone: Publication) -> str:
+    """Format the settings and the times of the single worker."""
     times = {
         (worker.optimiser, worker.row.algorithm, target): format_time_to_target(worker.row)
         for target in TARGETS
@@ -232,9 +227,6 @@ def format_single_workers(alone: Publication, loop: PlainLoop) -> str:
     for values, label, settings in _list_selections(alone):
         cells = [times[values[OPTIMISER], label, target] for target in TARGETS]
         rows.append([values[OPTIMISER], MODELS[label], *cells, settings])
-    for name, selected in loop.settings.items():
-        cells = [format_time_to_target(loop.rows[name, target]) for target in TARGETS]
-        rows.append([f"{name.capitalize()}, plain loop", MODELS["averaged"], *cells, _format_settings(selected)])
     header = ["Optimiser", "Scored model", *(f"Time to {target:.0%}" for target in TARGETS), "Settings"]
     return format_markdown_table(header, rows)
 
@@ -275,23 +267,29 @@ def format_engines(sweep: Publication, alone: Publication, emulated: Publication
     )
 
 
+def _count_equal_verdicts(pairs: Sequence[tuple[Point, Point]]) -> str:
+    num_equal = sum((virtual.is_faster, virtual.is_slower) == (sim.is_faster, sim.is_slower) for virtual, sim in pairs)
+    return f"{num_equal} of {len(pairs)}"
+
+
 def format_confirmation(sweep: Publication, alone: Publication, emulated: Publication) -> str:
     """State how closely the emulated times follow the simulated ones."""
     pairs = _pair_engines(sweep, alone, emulated)
     times = [(virtual.entry.time.value, sim.entry.time.value) for virtual, sim in pairs]
     factors = [virtual / sim for virtual, sim in times if math.isfinite(virtual + sim)]
-    num_equal = sum((virtual.is_faster, virtual.is_slower) == (sim.is_faster, sim.is_slower) for virtual, sim in pairs)
+    without_muon = _pair_engines(drop_muon(sweep), drop_muon(alone), drop_muon(emulated))
     bandwidths = join_names(list(dict.fromkeys(virtual.bandwidth for virtual, _ in pairs)))
     return (
         f"We repeated the bandwidths {bandwidths} on `virtual`, with {pairs[0][0].entry.num_seeds} of the seeds. "
         f"Where both engines reach {MAIN_TARGET:.0%}, the emulated medians are "
         f"{min(factors):.2f} to {max(factors):.2f} times the simulated ones. "
-        f"The verdict against the single worker is the same in {num_equal} of {len(pairs)} cases."
+        f"The verdict against the single worker is the same in {_count_equal_verdicts(pairs)} cases, "
+        f"and in {_count_equal_verdicts(without_muon)} if neither side has Muon."
     )
 
 
 def plot_break_even(sweep: Publication, alone: Publication) -> Figure:
-    """Plot each entry's median time against the ratio, with the fastest single worker for each scored model."""
+    """Plot each entry's median time against the ratio, with the fastest single worker with and without Muon."""
     points = _list_points(sweep, alone)
     styles = assign_styles(list(points))
     _, summary = sweep.sweep.configs[0]
@@ -302,10 +300,9 @@ def plot_break_even(sweep: Publication, alone: Publication) -> Figure:
         _draw_entry(axes, items, styles[label], shift, summary.horizon)
     axes.plot([], [], "x", color=GREY, markersize=4, label="At least half the seeds miss it")
 
-    workers = list_single_workers(alone, MAIN_TARGET)
-    for (label, model), dash in zip(MODELS.items(), ("--", ":"), strict=True):
-        optimiser, row = next(worker for worker in workers if worker.row.algorithm == label)
-        name = f"One worker ({optimiser}),\n{model}"
+    for title, workers, dash in (("One worker", alone, "--"), ("One worker without Muon", drop_muon(alone), ":")):
+        optimiser, row = list_single_workers(workers, MAIN_TARGET)[0]
+        name = f"{title}\n({optimiser}, {row.algorithm} model)"
         axes.axhline(row.bounds.value, color=BLACK, linestyle=dash, linewidth=1, label=name)
         axes.axhspan(row.bounds.low, row.bounds.high, color=BLACK, alpha=0.07, linewidth=0)
 
@@ -314,7 +311,9 @@ def plot_break_even(sweep: Publication, alone: Publication) -> Figure:
     axes.minorticks_off()
     ticks = {point.ratio: f"{_format_ratio(point.ratio)}\n({point.bandwidth})" for point in columns}
     axes.set_xticks(list(ticks), list(ticks.values()))
-    axes.set_yticks(TIME_TICKS, [f"{time:,}" for time in TIME_TICKS])
+    bottom, _ = axes.get_ylim()
+    times = [time for time in TIME_TICKS if time >= bottom]
+    axes.set_yticks(times, [f"{time:,}" for time in times])
     axes.set_xlabel("Time to send a model, in steps (bandwidth relative to aws4)", size=paper.LABEL_SIZE)
     axes.set_ylabel(f"Time to {MAIN_TARGET:.0%} (s)", size=paper.LABEL_SIZE)
     axes.legend(loc="upper left", bbox_to_anchor=(1, 1), frameon=False, fontsize=paper.LABEL_SIZE)
@@ -338,10 +337,11 @@ TABLES: Mapping[str, Callable[..., str]] = {
     "break-even-confirmation": format_confirmation,
     "break-even-engines": format_engines,
     "break-even-intervals": format_break_evens,
-    "break-even-muon": format_muon,
+    "break-even-intervals-without-muon": lambda *summaries: format_break_evens(*map(drop_muon, summaries)),
     "break-even-result": format_break_even_result,
     "break-even-settings": format_settings,
     "break-even-single": format_single_workers,
     "break-even-speedups": format_speedups,
+    "break-even-speedups-without-muon": lambda *summaries: format_speedups(*map(drop_muon, summaries)),
     "break-even-times": format_times,
 }

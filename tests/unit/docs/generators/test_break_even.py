@@ -1,7 +1,6 @@
 """Tests for the study of slow links: its design, its verdicts and its sentences."""
 
 import math
-import runpy
 from dataclasses import replace
 from statistics import median
 
@@ -12,8 +11,8 @@ from scipy.stats import ttest_rel
 from docs.generators import break_even_page as page
 from docs.generators.break_even import (
     TARGETS,
-    PlainLoop,
     Point,
+    drop_muon,
     find_break_even,
     list_points,
     list_single_workers,
@@ -21,12 +20,12 @@ from docs.generators.break_even import (
     summarise_times,
 )
 from testbed.paths import PROJECT
+from testbed.runner.loading import read_experiment
 from testbed.spec.parsing.yaml_loader import read_yaml
-from testbed.tools.studies.published import read_publication
+from testbed.tools.studies.published import Selection, read_publication
 
 SUMMARIES = PROJECT / "results/published"
 SWEEP, ALONE, EMULATED = (read_publication(SUMMARIES / f"break-even{end}.json") for end in ("", "-alone", "-virtual"))
-LOOP = PlainLoop.read(SUMMARIES / "break-even-muon.json")
 RATIOS = (1, 4, 16, 64)
 
 
@@ -36,14 +35,39 @@ def make_row(label, time):
     return summarise_times(label, times, 3600, 20)
 
 
-def set_times(publication, time):
-    """Give every entry of every configuration the same times to 86%."""
-    sweep = publication.other_targets[0.86]
+def make_sweep(muon, others, publication=SWEEP):
+    """Return a sweep in which DiLoCo with Muon and all other entries take these times, at every bandwidth."""
+    times = dict.fromkeys(page.NAMES, others) | {"diloco-muon": muon}
+    rows = tuple(replace(make_row("several", time), algorithm=label) for label, time in times.items())
+    return set_configs(publication, [(values, rows) for values, _ in publication.sweep.configs])
+
+
+def make_alone(muon, adam):
+    """Return a single worker that takes these times with an averaged model, and twice as long without."""
     configs = []
-    for values, summary in sweep.configs:
-        rows = tuple(replace(make_row("one", time), algorithm=row.algorithm) for row in summary.algorithms)
-        configs.append((values, replace(summary, algorithms=rows)))
-    return replace(publication, other_targets={0.86: replace(sweep, configs=tuple(configs))})
+    for optimiser, time in {"SGD": 1.2 * adam, "Adam": adam, "Muon": muon}.items():
+        times = {"averaged": time, "latest": 2 * time}
+        rows = tuple(replace(make_row("one", value), algorithm=label) for label, value in times.items())
+        configs.append(({"optimiser": optimiser}, rows))
+    return set_configs(ALONE, configs)
+
+
+def set_configs(publication, rows_by_values):
+    """Replace the configurations of a summary for all targets. Every search selects the same settings."""
+    _, summary = publication.sweep.configs[0]
+    selection = Selection({"lr": 0.02, "optimizer_options.adamw_lr": 0.003})
+    configs = []
+    selections = {}
+    for values, rows in rows_by_values:
+        configs.append((values, replace(summary, experiment=str(values), algorithms=rows)))
+        selections[str(values)] = {row.algorithm: selection for row in rows}
+    sweep = replace(publication.sweep, configs=tuple(configs))
+    return replace(publication, sweep=sweep, other_targets=dict.fromkeys((0.85, 0.86), sweep), selections=selections)
+
+
+def read_first_cells(table):
+    """Return the first cell after the name in each row of a Markdown table."""
+    return dict(line.removeprefix("| ").split(" | ")[:2] for line in table.strip().splitlines()[2:])
 
 
 def get_fastest_time(publication, target):
@@ -59,10 +83,18 @@ def test_both_files_have_the_same_task_seeds_and_budget():
     assert sweep == alone
 
 
+def test_diloco_tries_the_same_outer_settings_with_muon():
+    for config in read_experiment(PROJECT / SWEEP.file).configs:
+        plain, muon = (config.experiment.searches[label].points for label in ("diloco", "diloco-muon"))
+        assert len(plain) == len(muon) == 20
+        for key in ("local_steps", "outer_lr", "outer_momentum"):
+            assert [point[key] for point in plain] == [point[key] for point in muon]
+
+
 def test_ratio_is_a_transfer_between_ireland_and_sydney_in_steps():
     at_aws4 = 32 * (784 * 64 + 64 + 64 * 10 + 10) / 1.72e6 / 0.3
     expected = {"8": at_aws4 / 8, "2": at_aws4 / 2, "1/2": 2 * at_aws4, "1/8": 8 * at_aws4, "1/32": 32 * at_aws4}
-    points = list_points(SWEEP, make_row("one", 900), 0.86)
+    points = list_points(make_sweep(200, 400), make_row("one", 900), 0.86)
     assert list(points) == list(page.NAMES)
     for items in points.values():
         assert [point.bandwidth for point in items] == list(expected)
@@ -87,10 +119,11 @@ def test_break_even_ends_at_the_significant_points(times, expected, text):
     assert page.format_interval(points) == text
 
 
+@pytest.mark.parametrize("alone", [ALONE, drop_muon(ALONE)], ids=["fastest", "without Muon"])
 @pytest.mark.parametrize("target", TARGETS)
-def test_published_verdicts_pass_a_paired_t_test(target):
-    single = list_single_workers(ALONE, target)[0].row
-    assert single.time.value == get_fastest_time(ALONE, target)
+def test_published_verdicts_pass_a_paired_t_test(target, alone):
+    single = list_single_workers(alone, target)[0].row
+    assert single.time.value == get_fastest_time(alone, target)
     num_checked = 0
     for points in list_points(SWEEP, single, target).values():
         for point in points:
@@ -105,41 +138,65 @@ def test_published_verdicts_pass_a_paired_t_test(target):
     assert num_checked
 
 
-def test_headline_divides_the_fastest_times_of_both_files():
-    factor = get_fastest_time(ALONE, 0.86) / get_fastest_time(SWEEP, 0.86)
-    assert f"up to {factor:.1f} times as fast" in page.format_break_even_headline(SWEEP, ALONE, LOOP)
+def test_headline_judges_by_the_fastest_single_worker():
+    sweep, alone = make_sweep(muon=200, others=500), make_alone(muon=400, adam=1500)
+    headline = page.format_break_even_headline(sweep, alone)
+    assert headline.startswith("**Eight workers with DiLoCo + Muon train up to 2.0 times as fast")
+    assert "up to 100 times as long as a training step, and we tried no slower links." in headline
+    assert "with SGD, Adam and Muon, and it is fastest with Muon." in headline
+    assert "is 0.8x over it, and 3.0x over a worker that also lacks Muon" in headline
+    result = page.format_break_even_result(sweep, alone)
+    assert "200 s instead of 400 s" in result and "Of the other 7 entries, none beat" in result
 
 
-def test_a_small_gain_has_no_headline():
-    alone = set_times(ALONE, 900)
-    assert "1.6 times as fast" in page.format_break_even_headline(set_times(SWEEP, 560), alone, LOOP)
-    assert page.format_break_even_headline(set_times(SWEEP, 640), alone, LOOP) == ""
-    assert page.format_break_even_result(set_times(SWEEP, 640), alone, LOOP).startswith("**At no bandwidth")
+def test_headline_does_not_assume_that_muon_wins():
+    headline = page.format_break_even_headline(make_sweep(muon=900, others=300), make_alone(muon=900, adam=600))
+    assert "up to 2.0 times as fast" in headline and "fastest with Adam" in headline and "+ Muon" not in headline
 
 
-@pytest.mark.parametrize(("time", "words"), [(200, "faster than"), (405, "as fast as"), (700, "still slower than")])
-def test_muon_is_as_fast_only_if_neither_is_significantly_faster(time, words):
-    loop = PlainLoop({}, {("muon", 0.86): make_row("m", time)})
-    headline = page.format_break_even_headline(set_times(SWEEP, 400), set_times(ALONE, 900), loop)
-    assert f"one worker is {words} these eight" in headline
+@pytest.mark.parametrize(("time", "is_clear"), [(560, True), (640, False), (900, False), (2000, False)])
+def test_a_small_gain_is_no_clear_lead(time, is_clear):
+    sweep, alone = make_sweep(muon=time, others=3000), make_alone(muon=900, adam=1500)
+    for text in (page.format_break_even_headline(sweep, alone), page.format_break_even_result(sweep, alone)):
+        assert ("no clear lead" not in text) == ("up to 1.6 times as fast" in text) == is_clear
 
 
-@pytest.mark.parametrize(("time", "is_slower"), [(200, True), (405, False), (700, False)])
-def test_ratios_are_listed_if_muon_is_significantly_faster(time, is_slower):
-    loop = PlainLoop({}, {(name, 0.86): make_row("m", time) for name in ("muon", "nesterov")})
-    text = page.format_muon(set_times(SWEEP, 400), set_times(ALONE, 900), loop)
-    assert ("At ratios of 0.39, 1.6, 6.3, 25 and 100," in text) == ("significantly slower" in text) == is_slower
+def test_tables_also_compare_without_muon_on_either_side():
+    summaries = make_sweep(muon=200, others=500), make_alone(muon=400, adam=1500)
+    kinds = ("speedups", "speedups-without-muon", "intervals", "intervals-without-muon")
+    tables = [read_first_cells(page.TABLES[f"break-even-{kind}"](*summaries)) for kind in kinds]
+    assert [table["DiLoCo"] for table in tables] == [
+        "*0.80x*",
+        "**3.00x**",
+        "below 0.39, if any (0.80x)",
+        "above 100 (3.00x)",
+    ]
+    assert [table.get("DiLoCo + Muon") for table in tables] == ["**2.00x**", None, "above 100 (2.00x)", None]
+
+
+def test_settings_name_the_rate_of_adamw():
+    assert "| DiLoCo + Muon | 8 | lr 0.02, adamw_lr 0.003 |" in page.format_settings(make_sweep(200, 500))
+    assert page.format_single_workers(make_alone(400, 1500)).count("| Muon |") == 2
+
+
+def test_verdicts_of_the_engines_are_counted_with_and_without_muon():
+    # On virtual, the entries without Muon lose to Adam's worker as well as to Muon's.
+    emulated = make_sweep(muon=200, others=2000, publication=EMULATED)
+    text = page.format_confirmation(make_sweep(muon=200, others=700), make_alone(muon=400, adam=1200), emulated)
+    assert "the same in 16 of 16 cases, and in 0 of 14 if neither" in text
+
+
+def test_figure_has_the_fastest_worker_with_and_without_muon():
+    (axes,) = page.plot_break_even(make_sweep(muon=200, others=500), make_alone(muon=400, adam=1500)).axes
+    heights = {line.get_label(): line.get_ydata()[0] for line in axes.lines if len(line.get_ydata())}
+    assert heights["DiLoCo + Muon"] == pytest.approx(200)
+    assert heights["One worker\n(Muon, averaged model)"] == pytest.approx(400)
+    assert heights["One worker without Muon\n(Adam, averaged model)"] == pytest.approx(1500)
 
 
 def test_engines_are_compared_on_the_same_seeds():
     ((_, summary),) = (item for item in select_target(SWEEP, 0.86).configs if item[0]["bandwidth"] == "2")
     (times,) = (row.times for row in summary.algorithms if row.algorithm == "diloco")
     first = [times[seed] for seed in range(21, 26)]
-    cell = f"| DiLoCo | 2 | **{median(first):.0f} s ({min(first):.0f} to {max(first):.0f})** |"
-    assert cell in page.format_engines(SWEEP, ALONE, EMULATED)
-
-
-def test_plain_loop_needs_three_evaluations_in_a_row():
-    measure_times = runpy.run_path(str(PROJECT / "experiments/break-even/muon.py"))["measure_times"]
-    accuracies = [0.80, 0.86, 0.86, 0.85, 0.86, 0.87, 0.87, 0.86]
-    assert measure_times(iter(accuracies)) == {0.85: 40, 0.86: 100, 0.87: math.inf}
+    cell = f"| DiLoCo | 2 | {median(first):,.0f} s ({min(first):,.0f} to {max(first):,.0f}) |"
+    assert cell in page.format_engines(SWEEP, ALONE, EMULATED).replace("*", "")
