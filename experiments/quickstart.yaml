@@ -34,7 +34,7 @@ workload:
   momentum: 0
   partition: iid      # a uniform random split; or non-IID: {dirichlet: 0.1},
                       # {shards: 2}, {classes: 2}, {quantity: 1.5}, natural
-  # optimizer: adamw  # or sgd, nesterov, adam
+  # optimizer: adamw  # or muon, rmsprop or another name in torch.optim
   # payload: resnet18 # model size on the wire; `scale: 1/100` scales it and all bandwidths together
 
 compute:

@@ -24,8 +24,8 @@ workload:
   batch_size: 32
   lr: 0.1
   partition: {classes: 3}    # classes per worker; or iid, {dirichlet: 0.1}, {shards: 2}
-  # weighting: samples    # weight the workers by their samples, instead of equally
-  # optimizer: adamw  # or sgd, nesterov, adam
+  # weighting: equal    # weight the workers equally, instead of by their samples
+  # optimizer: adamw  # or muon, rmsprop or another name in torch.optim
   # payload: resnet18 # pad messages to the size of a larger model
 
 compute:

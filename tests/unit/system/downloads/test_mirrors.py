@@ -30,7 +30,7 @@ from testbed.workload.datasets.registry import INSTALLERS, get_installed_digest
 from tests.support.file_server import serve_files
 from tests.support.orphans import ROOT
 from tests.support.timeout import TIMEOUT
-from tests.unit.downloads.test_downloads import SHA256_OF_ABC
+from tests.unit.system.downloads.test_downloads import SHA256_OF_ABC
 from tests.unit.workload.datasets.test_cifar import BATCH_NAMES, accept_batches, encode_binary, write_archive
 
 FAILURES = {
