@@ -29,6 +29,9 @@ class DeviceTraining(ABC):
     def compute_gradient(self, inputs: Any, labels: Any) -> float:
         """Compute the gradient of a batch for the next `step`, and return the loss."""
         self._gradients, loss = self._net.compute_tensor_gradients(inputs, labels)
+        if not self._net.marks_used:  # as in a gradient vector
+            pairs = zip(self._net.parameters.values(), self._gradients, strict=True)
+            self._gradients = [torch.zeros_like(p) if gradient is None else gradient for p, gradient in pairs]
         return loss
 
     @abstractmethod
@@ -83,8 +86,7 @@ class BuiltInTraining(DeviceTraining):
     def step(self, lr: float, samples: int) -> None:
         self._torch_optimiser.param_groups[0]["lr"] = float(lr)
         for parameter, gradient in zip(self._parameters, self._gradients, strict=True):
-            is_zero = gradient is None and not self._net.marks_used  # as in `compute_gradient`
-            parameter.grad = torch.zeros_like(parameter) if is_zero else gradient
+            parameter.grad = gradient
         self._torch_optimiser.step()
         self._steps += 1
         if len(self._skips):

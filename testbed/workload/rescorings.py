@@ -27,7 +27,7 @@ class Rescoring(StrEnum):
     BATCH_ORDER = "did not notice that the collate function reorders or mixes samples"
     BATCH_HOOKS = "did not call the module's batch-transfer hooks"
     TRAINER = "gave the module no trainer, global_step or batch_idx"
-    WRITES = "discarded what the forward pass writes to the parameters"
+    WRITES = "discarded what the model writes to its parameters"
 
     def affects(self, revision: int) -> bool:
         """Return whether a revision had this fault."""

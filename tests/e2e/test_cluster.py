@@ -85,7 +85,7 @@ def modified_source(tmp_path: Path) -> Path:
     copy = tmp_path / "copy"
     for name in ("testbed", "algorithms", "topologies"):
         shutil.copytree(ROOT / name, copy / name)
-    with (copy / "testbed" / "engines" / "sim" / "tcp" / "cwnd.py").open("a") as file:
+    with (copy / "testbed" / "engines" / "sim" / "flow" / "tcp" / "cwnd.py").open("a") as file:
         file.write("# another line\n")
     return copy
 

@@ -196,7 +196,9 @@ def list_written_parameters(step: Step, sample: Batch) -> dict[str, bool]:
     net = step.module
     with perturb_parameters(net), suppress(UserCodeError):  # a constraint may not bind on the initial values
         before = {name: _summarise(parameter) for name, parameter in net.named_parameters()}
-        step.run_copy(sample)
+        result = step.run_copy(sample)
+        with suppress(UserCodeError, RuntimeError):  # the loss may be undefined for these parameters
+            step.compute_loss(result).backward()  # type: ignore[no-untyped-call]
         return {
             name: parameter.requires_grad
             for name, parameter in net.named_parameters()
@@ -214,7 +216,7 @@ def iter_state_warnings(net: nn.Module, written: dict[str, bool]) -> Iterator[st
         effect = "are not sent or saved"
         if is_trainable:
             effect = "last in local steps, but not in algorithms that work with gradients, such as SSGD"
-        problem = f'changes that the forward pass makes to parameters, such as "{name}", {effect}'
+        problem = f'changes that the model makes to its parameters, such as "{name}", {effect}'
         yield f"{problem}; for a constraint, use torch.nn.utils.parametrize"
 
 

@@ -65,6 +65,14 @@ class ClippedLater(Linear):
         if self.weight.abs().max() > 0.13:
             self.weight.data.clamp_(-0.13, 0.13)
 
+class ClippedInBackward(Linear):
+    def __init__(self):
+        super().__init__()
+        self.weight.register_post_accumulate_grad_hook(self.clip)
+
+    def clip(self, weight):
+        weight.data.clamp_(-0.13, 0.13)
+
 class Binary(Linear):
     def prepare(self):
         self.weight.data = self.weight.detach().sign()
@@ -203,8 +211,19 @@ def test_processes_may_take_turns_on_a_shared_optimiser_state(tmp_path):
     np.testing.assert_array_equal(model, expected)
 
 
-@pytest.mark.parametrize(("model", "was_wrong"), [("ClippedLater", True), ("Linear", False)])
+@pytest.mark.parametrize(
+    ("model", "was_wrong"), [("ClippedLater", True), ("ClippedInBackward", True), ("Linear", False)]
+)
 def test_earlier_runs_of_a_model_that_writes_are_outdated(tmp_path, model, was_wrong):
     workload = make_objective(tmp_path, f":{model}").workload
     assert bool(list_rescorings(workload, 5)) == was_wrong
     assert not list_rescorings(workload, 6)
+
+
+def test_numpy_model_keeps_its_gradients_with_a_pytorch_optimiser(tmp_path):
+    objective = make_objective(tmp_path, "mlp", optimiser="rmsprop")
+    expected, state = objective.initial.copy(), objective.initial[:0]
+    for step in range(5):
+        gradient, _ = objective.gradient(expected, 0, 8 * step)
+        state = objective.stepper.update(state, expected, gradient, 0.3, 0)
+    np.testing.assert_array_equal(objective.train(objective.initial, 0, 0, 5)[0], expected)
