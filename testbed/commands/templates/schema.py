@@ -22,6 +22,7 @@ from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.loader.experiment import Experiment
 from testbed.spec.network.presets import PRESETS
 from testbed.spec.network.topology import SECTIONS, import_section
+from testbed.spec.parsing.key_aliases import ALIASES
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import QUANTITIES, RATE, SIZE, Quantity
 from testbed.spec.parsing.yaml_loader import parse_yaml
@@ -53,6 +54,7 @@ _ENTRY_KEYS: Schema = {
         "description": "Overrides workload.momentum.",
     },
     **{key: {"description": f"Overrides workload.{key}."} for key in TRAINING_KEYS},
+    **{ALIASES[key]: {"doNotSuggest": True} for key in TRAINING_KEYS if key in ALIASES},
     "max_seeds": {"type": "integer", "minimum": 1, "description": "Uses only this many of the experiment's seeds."},
     "tuned": {"type": "boolean", "description": "States that this entry's settings were tuned for this experiment."},
 }
