@@ -10,7 +10,13 @@ import pytest
 
 from testbed.analysis.comparison import summarise
 from testbed.record import load, load_results
-from testbed.record.provenance.pooling import FinishedRun, can_keep, find_unpoolable, list_pooling_warnings
+from testbed.record.provenance.pooling import (
+    FinishedRun,
+    can_keep,
+    diff_shared_code,
+    find_unpoolable,
+    list_pooling_warnings,
+)
 from testbed.record.run_dir import RunDir
 from testbed.spec.horizon import Horizon
 from tests.support.result_factory import FakeRun, make_run_spec
@@ -109,3 +115,12 @@ def test_latest_target_applies_to_all_runs(tmp_path: Path) -> None:
 )
 def test_keeps_complete_and_consistent_runs(codes: str, incomplete: bool, expected: bool) -> None:
     assert can_keep([{"algorithms/mine.py": code} for code in codes], incomplete) == expected
+
+
+@pytest.mark.parametrize(("optimiser", "is_reported"), [("muon", False), ("sgd", True)])
+def test_arithmetic_of_an_entry_with_a_pytorch_optimiser_is_no_other_code(optimiser, is_reported):
+    run = make_run_spec("ssgd", 1)
+    other = replace(run, workload=replace(run.workload, optimiser=optimiser))
+    old = FinishedRun(run, {"arithmetic": "avx2"}, 0)
+    new = FinishedRun(other, {"arithmetic": "native avx512 on AuthenticAMD"}, 1)
+    assert bool(diff_shared_code(old, new)) == is_reported
