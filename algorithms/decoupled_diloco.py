@@ -18,7 +18,7 @@ reconstructed as equal to the time to quorum. The paper specifies neither eta no
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import count
-from typing import Annotated, Literal, TypeAlias
+from typing import Annotated, Literal
 
 import numpy as np
 import numpy.typing as npt
@@ -46,7 +46,7 @@ from testbed.api import (
     weighted_mean,
 )
 
-Indices: TypeAlias = npt.NDArray[np.int64]
+type Indices = npt.NDArray[np.int64]
 
 
 @dataclass(frozen=True)

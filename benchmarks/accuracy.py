@@ -5,8 +5,6 @@
 Uses the same training and evaluation code as a run, on one thread and without a network.
 """
 
-from __future__ import annotations
-
 import argparse
 import time
 

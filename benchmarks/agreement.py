@@ -7,8 +7,6 @@ minutes for experiments/real-time.yaml. Other load on the host slows down live r
 below the table.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Random experiments with one planted bottleneck and several competing ones, for `bottlenecks.py`."""
 
-from __future__ import annotations
-
 import math
 import random
 from dataclasses import dataclass, replace

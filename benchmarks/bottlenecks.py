@@ -24,8 +24,6 @@ Other seeds can change a rate by seven percentage points. Four of the nine error
 nothing.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 from collections.abc import Sequence

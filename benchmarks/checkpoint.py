@@ -1,7 +1,5 @@
 """Resumable benchmarks: results are appended to a JSON Lines file and reused on restart."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import math

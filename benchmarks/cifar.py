@@ -12,8 +12,6 @@ code is 1 if a schedule does not end within 10% of the deadline. To spread this 
 files with `testbed run --only LABEL --set "seeds=[N]"`, and add each part with `cifar.py save --equal-time --merge`.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import runpy

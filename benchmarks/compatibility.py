@@ -9,8 +9,6 @@ resumes with the missing rows; --again measures the selected rows again. The tab
 The exit code is 1 if a row fails, or deviates from its expected values without an explanation.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

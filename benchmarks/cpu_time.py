@@ -9,8 +9,6 @@ other load on the machine also increases it. The last line says whether their re
 After each run, it also measures the same command again, `testbed report` and `testbed.load`.
 """
 
-from __future__ import annotations
-
 import argparse
 import compileall
 import ctypes

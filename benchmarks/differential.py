@@ -10,8 +10,6 @@ known to differ that much, no case is repeated.
 its time shows how closely any model can be expected to predict it.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import asdict, replace

@@ -8,8 +8,6 @@ not affect training, so each run is simulated once and evaluated twice. The exit
 than 2%. The second form trains a model with AD-PSGD for five epochs with 50 evaluations, and prints their cost.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable

@@ -5,8 +5,6 @@
 The exit code is 1 if the median error exceeds 6%. After a change to either model, take seeds that did not inform it.
 """
 
-from __future__ import annotations
-
 import argparse
 from itertools import combinations
 from pathlib import Path

@@ -7,8 +7,6 @@ Each commit takes 20 to 35 minutes on two cores. Use an idle machine, because ot
 The clones and their logs are kept only with --folder.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

@@ -6,8 +6,6 @@ Networks that define only delays get links of 1 Gbit/s. The exit code is 1 unles
 all resource counters at zero.
 """
 
-from __future__ import annotations
-
 import json
 from functools import partial
 from pathlib import Path

@@ -9,8 +9,6 @@ Sources: karpathy/nanoGPT#110; pytorch/torchtitan, `benchmarks/llama3_h100_20241
 the earlier `docs/performance.md` (Llama 3 on 64 A100s).
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tempfile

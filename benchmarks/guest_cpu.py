@@ -1,7 +1,5 @@
 """CPU time of a guest, which unlike wall-clock time hardly depends on the load of the machine."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

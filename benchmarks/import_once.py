@@ -8,8 +8,6 @@ three algorithms on CSV files, with a PyTorch model, the AUC and a metric from s
 The checkouts run at the same time, so that other load affects both equally. An unmeasured run first fills the caches.
 """
 
-from __future__ import annotations
-
 import argparse
 import compileall
 import os

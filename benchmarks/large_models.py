@@ -11,8 +11,6 @@ The guest's memory is the space that its file and the shared slots occupy. The h
 of all the command's processes.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import subprocess

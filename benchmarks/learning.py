@@ -6,8 +6,6 @@ The experiments are in reference/learning. Flower must be in .venv/flower or on 
 with `testbed data get mnist`. If FILE is out of date only for programs, its MNIST runs are kept, since they use none.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

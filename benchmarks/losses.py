@@ -6,8 +6,6 @@ A server sends messages of 1 to 1,000 packets to one worker per link. The table 
 size and the relative error of the simulation. Both are stochastic: at low loss rates, they vary by 10% or more by seed.
 """
 
-from __future__ import annotations
-
 import argparse
 import tempfile
 from itertools import product

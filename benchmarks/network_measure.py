@@ -28,8 +28,6 @@ Another run gave +10.7% for FedAvg on network 0, and +12.2% for all-reduce on ne
 off by over 10%. The networks have no other traffic, and the same emulator provides both times.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from functools import partial

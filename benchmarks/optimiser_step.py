@@ -7,8 +7,6 @@ and its guest, between two steps in mid run. The plain loop takes turns of ten s
 affects both alike. Choose algorithms that take one optimiser step per gradient, as that loop does.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

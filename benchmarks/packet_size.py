@@ -6,8 +6,6 @@ The exit code is 1 if, where runs use large packets, a mean differs by more than
 seeds with small packets.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from functools import partial

@@ -5,8 +5,6 @@
 The script's layers are square, unlike those that the plan assumes. The exit code is 1 if an error exceeds 25%.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

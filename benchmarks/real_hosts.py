@@ -9,8 +9,6 @@ real time, so use an idle machine with 8 GB of free memory and of disk. The exit
 `spread` uses a small model in virtual time. It compares single runs with emulated ones on links that lose packets.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import sys

@@ -7,8 +7,6 @@ sizes. Only hivemind's hosts are calibrated, on two further points per model. ip
 A sensitive point is the median of three seeds. With sets, --save replaces only those in the file.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import platform

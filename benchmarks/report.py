@@ -8,8 +8,6 @@ generation is timed, including process startup. Generating the input runs takes 
 With --configurations, the input is instead a sweep over the bandwidth, with one short run per configuration.
 """
 
-from __future__ import annotations
-
 import argparse
 import subprocess
 import sys

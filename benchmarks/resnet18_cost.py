@@ -9,8 +9,6 @@ the target.
 """
 
 # ruff: noqa: E402
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import replace

@@ -8,8 +8,6 @@ loading counts towards memory but not CPU time, and nothing is evaluated or writ
 network is simulated. Absolute times depend on the machine, so compare only ratios or results from one invocation.
 """
 
-from __future__ import annotations
-
 import argparse
 import multiprocessing
 import time

@@ -5,8 +5,6 @@
 Each algorithm runs for two rounds with the resnet18 payload, at full size and at each scale.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import product
 from typing import Any

@@ -5,8 +5,6 @@
 Each experiment adds seeds with the testbed's own rule, under the default budget and margin, and reads its verdict.
 """
 
-from __future__ import annotations
-
 import argparse
 import math
 from collections.abc import Callable, Sequence

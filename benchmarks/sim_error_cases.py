@@ -1,7 +1,5 @@
 """The full-size experiments of `sim_error.py`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import combinations, count, islice
 from random import Random

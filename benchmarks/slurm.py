@@ -6,8 +6,6 @@
 `cost` gives the CPU time of one Dask worker and all its descendants, for one run and for each further run.
 """
 
-from __future__ import annotations
-
 import argparse
 import ctypes
 import os

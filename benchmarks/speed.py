@@ -14,8 +14,6 @@ Rows, all but the last by default:
 Wall-clock times need two idle cores. The second form divides the wall-clock time of an emulated experiment into phases.
 """
 
-from __future__ import annotations
-
 import argparse
 import ctypes
 import json

@@ -1,7 +1,5 @@
 """Custom models and random datasets for `speed.py`. The test sets are tiny, so that evaluation costs nothing."""
 
-from __future__ import annotations
-
 import numpy as np
 import torch
 from torch import nn

@@ -9,8 +9,6 @@ For ResNet-18, the checkouts alternate. Otherwise they share one core, so that o
 Times are medians of the repeats. The exit code is 1 if any tables differ.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import json

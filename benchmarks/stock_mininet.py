@@ -9,8 +9,6 @@ With --rounds, four workers instead exchange 1 MB with a server in each round. T
 agree within 10%, or the import must give a warning rather than a note.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -1,7 +1,5 @@
 """Guest script of `stock_mininet.py`, which measures one TCP flow, or rounds of transfers, on each network."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -5,8 +5,6 @@
 Each read has a process of its own. Start-up includes reading a table of 50 rows in the same way.
 """
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import tempfile

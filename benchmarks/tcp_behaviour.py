@@ -6,8 +6,6 @@ Each line is a packet or a system call at one host: the time in milliseconds, se
 since the hello, and the socket's statistics afterwards. Traces are cached in the output directory.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import json

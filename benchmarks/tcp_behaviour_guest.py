@@ -1,7 +1,5 @@
 """Guest script of `tcp_behaviour.py`: runs transfers, and records the packets and socket statistics of each."""
 
-from __future__ import annotations
-
 import json
 import math
 import select

@@ -7,8 +7,6 @@ aws10        three rounds with the ResNet-18 payload on aws10
 400MB, 4GB   one round with that payload between eight sites at 10 Gbit/s and 100 ms
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

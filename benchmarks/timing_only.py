@@ -10,8 +10,6 @@
 twice as much as NCCL's. The exit code is 1 if a result is out of tolerance.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re
@@ -141,7 +139,9 @@ def check_real(args: argparse.Namespace) -> bool:
             modes.append([sum(sent) / 1e6, charged, float(re.findall(r"steps in ([\d.]+)", output)[0]) / 10])
         transfer = 8 * max(sent) / args.bandwidth / 1e6 / 10
         print(f"{name}, {re.findall(r'[0-9,]+ parameters', output)[0]}; a step's bytes take {transfer:.4f} s")
-        results += map(compare, ("MB sent", "seconds charged", "seconds per step"), *modes, (0.02, 0.02, 0.1))
+        results += map(
+            compare, ("MB sent", "seconds charged", "seconds per step"), *modes, (0.02, 0.02, 0.1), strict=True
+        )
     return all(results)
 
 

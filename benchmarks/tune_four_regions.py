@@ -7,8 +7,6 @@ validation split. Trials are ranked by mean time to target, then by final accura
 experiments/four-regions-tuning.csv. Finished trials are reused.
 """
 
-from __future__ import annotations
-
 from testbed.compute.determinism import enable_determinism
 
 enable_determinism()  # before NumPy is imported

@@ -17,8 +17,6 @@ minutes on a 2 GHz Xeon. On three seeds, they give:
 TCP's slow start dominates the last row. Without `--engine sim`, `what-if` confirms such a change on `virtual`.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Generate the site's navigation and the README's table of pages from the table of contents in index.md."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

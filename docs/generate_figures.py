@@ -4,8 +4,6 @@ Summaries have no curves, so the figure of own models in default-experiment.md i
 results/. `generate_results.py rerun default-horizon` puts them there.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from matplotlib.figure import Figure

@@ -1,7 +1,5 @@
 """User-facing errors, which commands print without a traceback."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Iterator
 from contextlib import contextmanager

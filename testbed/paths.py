@@ -3,8 +3,6 @@
 This module uses only the standard library, because the kernel build imports it before dependencies are installed.
 """
 
-from __future__ import annotations
-
 import os
 import pwd
 import shlex

@@ -1,7 +1,5 @@
 """The package version. Its patch number is the commit count, so every commit is an upgrade for pip."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from functools import cache
@@ -20,7 +18,7 @@ def version() -> str:
         command = ["git", "-c", "safe.directory=*", "rev-list", "--count", "HEAD"]
         try:
             result = subprocess.run(command, cwd=_ROOT, capture_output=True, text=True, timeout=10, check=True)
-        except (OSError, subprocess.SubprocessError):
+        except OSError, subprocess.SubprocessError:
             return f"{SERIES}.0"  # git is unavailable
         return f"{SERIES}.{int(result.stdout)}"
     if (pkg_info := _ROOT / "PKG-INFO").exists() and (

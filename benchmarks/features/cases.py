@@ -1,7 +1,5 @@
 """What `features.py` times."""
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import dataclass
 

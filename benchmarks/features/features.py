@@ -8,8 +8,6 @@ job (`plain.py`). The last columns give the ratio to that script on the largest 
 The exit code is 1 if a case fails.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

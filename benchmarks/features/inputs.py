@@ -1,7 +1,5 @@
 """The inputs of `features.py`. Each has one dimension that grows with the scale, which is 1 or 10."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

@@ -9,8 +9,6 @@ python plain.py train FOLDER                take the steps and the ranked evalua
 FOLDER, on one model and one batch, and draw a chart
 """
 
-from __future__ import annotations
-
 import importlib
 import io
 import sys

@@ -4,8 +4,6 @@ python session.py results FOLDER     each table and plot of loaded results, as i
 python session.py pages FOLDER       each page of the dashboard, for the first time and again
 """
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -1,7 +1,5 @@
 """Measurement of the time and the bytes sent per step. It works in any interpreter and needs no testbed."""
 
-from __future__ import annotations
-
 import json
 import time
 from pathlib import Path

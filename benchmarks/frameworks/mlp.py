@@ -1,7 +1,5 @@
 """The model that the PyTorch programs train."""
 
-from __future__ import annotations
-
 import torch
 
 

@@ -10,8 +10,6 @@ training phase is timed, as the rest is start-up and gradient computation. `--wo
 Absolute times depend on the machine, so compare only ratios or results from one invocation.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The tables of the published atlas, whose matrix has an axis of networks followed by an axis of tasks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from testbed.analysis.measures.summary import Verdict

@@ -1,7 +1,5 @@
 """The study of how slow the links can be before eight workers lose to one, which divides two experiments' times."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

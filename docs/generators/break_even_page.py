@@ -1,7 +1,5 @@
 """The sentences, the tables and the figure of the study of slow links."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace

@@ -3,8 +3,6 @@
 Each takes a night and needs a download. It therefore names the version that ran it, and is never out of date.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import math

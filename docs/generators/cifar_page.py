@@ -1,7 +1,5 @@
 """The tables, the headlines and the figures of the studies on CIFAR-10."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from statistics import fmean, median

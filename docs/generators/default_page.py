@@ -1,7 +1,5 @@
 """The sentences about the default experiment, and about one worker that has all of its data."""
 
-from __future__ import annotations
-
 from testbed.analysis.measures.inference.significance import compute_speedup
 from testbed.analysis.text.formatting import format_markdown_table
 from testbed.analysis.text.outcomes import format_outcome, format_speedup, format_time_to_target

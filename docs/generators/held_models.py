@@ -1,7 +1,5 @@
 """The learning curves of the averaged and the own models, side by side."""
 
-from __future__ import annotations
-
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 from matplotlib.lines import Line2D

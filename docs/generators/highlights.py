@@ -1,7 +1,5 @@
 """The headline figures of the README, formatted from the same summaries as the tables that they link to."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from docs.generators.learning import LearningResults

@@ -1,7 +1,5 @@
 """The stored comparison with Flower, DDP and published runs, which `benchmarks/learning.py` computes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass

@@ -1,7 +1,5 @@
 """The tables of the manual's page on bandwidth requirements."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 
 from testbed.analysis.measures.cost.link_speed import BandwidthCurve, BandwidthPoint

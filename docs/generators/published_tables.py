@@ -1,7 +1,5 @@
 """The kinds of table in the manual. Each function formats the summaries that a page names."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from functools import partial

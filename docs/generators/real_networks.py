@@ -1,7 +1,5 @@
 """The stored predictions of measurements on real networks, which `benchmarks/real_networks.py` computes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field

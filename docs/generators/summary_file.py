@@ -1,18 +1,14 @@
 """The JSON files in which benchmarks store their published results."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from testbed.errors import UserError
 
-T = TypeVar("T")
 
-
-def read_summary(path: Path, parse: Callable[[Any], T]) -> T:
+def read_summary[T](path: Path, parse: Callable[[Any], T]) -> T:
     """Read a file, and convert the decoded JSON with `parse`.
 
     Raises:

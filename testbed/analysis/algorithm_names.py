@@ -1,7 +1,5 @@
 """Names of the built-in algorithms and their variants, for display. Data files and frames always use labels."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
@@ -97,7 +95,7 @@ def _list_extensions(config: AlgorithmConfig) -> list[str]:
         return []
     try:
         return make_algorithm(config).list_extensions()
-    except (KeyError, TypeError, ValueError):  # settings of another version, which this one cannot vouch for
+    except KeyError, TypeError, ValueError:  # settings of another version, which this one cannot vouch for
         return list(config.hyper)
 
 

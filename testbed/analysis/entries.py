@@ -1,7 +1,5 @@
 """Each compared entry's settings, searched values and reference."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path

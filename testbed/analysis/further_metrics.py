@@ -1,11 +1,8 @@
 """The learning curves of the metrics that an experiment records besides the one that ranks its algorithms."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeAlias
 
 from testbed.analysis.comparison import Comparison, Curve
 from testbed.analysis.measures.curves import get_metric, replace_target
@@ -16,7 +13,7 @@ from testbed.record.results import Results
 from testbed.spec.horizon import NO_TARGET
 from testbed.spec.metric import METRICS, TRAINING_METRICS, Metric
 
-Configuration: TypeAlias = tuple[AxisValues, Results, Summary]
+type Configuration = tuple[AxisValues, Results, Summary]
 MAX_PANELS = 12
 """Number of configurations of a sweep whose curves are drawn."""
 

@@ -1,14 +1,11 @@
 """Containment of errors in explanations, checks and figures, so that finished runs always give their answer."""
 
-from __future__ import annotations
-
 import logging
 import os
 import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import ParamSpec, TypeVar
 
 from testbed.errors import UserError
 from testbed.record.caveat import Caveat
@@ -16,8 +13,6 @@ from testbed.record.caveat import Caveat
 STRICT_VARIABLE = "TESTBED_STRICT"
 """Environment variable that raises these errors if it is 1, as it is in the tests."""
 log = logging.getLogger(__name__)
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class ErrorGuard:
@@ -36,14 +31,14 @@ class ErrorGuard:
         """Skip the rest of a block at an error. `part` names what is then missing, such as "the timelines"."""
         try:
             yield
-        except (UserError, OSError):  # these have their own messages, such as that of a full disk
+        except UserError, OSError:  # these have their own messages, such as that of a full disk
             raise
         except Exception as error:
             if os.environ.get(STRICT_VARIABLE) == "1":
                 raise
             self._warn(part, error)
 
-    def call(self, part: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T | None:
+    def call[**P, T](self, part: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T | None:
         """Return the result of a function, or None if it fails."""
         result = None
         with self.attempt(part):

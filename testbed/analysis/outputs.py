@@ -1,7 +1,5 @@
 """The parts of a report or a paper that are already on disk, and the writing of the others on all cores."""
 
-from __future__ import annotations
-
 import logging
 import multiprocessing
 import signal
@@ -10,14 +8,13 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from logging.handlers import BufferingHandler
 from pathlib import Path
-from typing import TypeAlias
 
 from testbed.system.resources import count_cpus, estimate_free_memory, get_peak_memory
 from testbed.usercode.open_monitor import get_content_stamp
 
-Writer: TypeAlias = Callable[[], Iterable[Path]]
+type Writer = Callable[[], Iterable[Path]]
 """Function that writes one part, such as a figure in all its formats, and returns the paths."""
-Part: TypeAlias = tuple[list[str], dict[str, str]]
+type Part = tuple[list[str], dict[str, str]]
 """The files of a part, and the stamps of those and of their captions. Names are relative to the outputs' directory."""
 TIMEOUT = 120.0
 """Seconds to wait for another process to finish a part."""

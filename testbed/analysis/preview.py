@@ -1,7 +1,5 @@
 """Caveats that are known before training, found by applying the checks of results to runs that are only planned."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any

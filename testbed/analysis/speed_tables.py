@@ -1,7 +1,5 @@
 """The tables of speed along a sweep: the speedup over a baseline, and the time for a fixed amount of work."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -1,11 +1,9 @@
 """Tables of formatted values, which every output can render."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple, TypeAlias, TypeVar
+from typing import NamedTuple
 
 from testbed.analysis.quantities import (
     MISSING,
@@ -27,7 +25,6 @@ FORMATS: dict[str, tuple[str, Callable[[float], str]]] = {
 """Unit and formatter of each quantity."""
 HEADINGS = {"bytes": "MB sent", "epoch": "time per epoch"}
 """Column headings that differ from the name of the quantity."""
-T = TypeVar("T")
 
 
 class Cell(NamedTuple):
@@ -39,7 +36,7 @@ class Cell(NamedTuple):
     link: str = ""
 
 
-Column: TypeAlias = tuple[str, Callable[[T], Cell | str | None]]
+type Column[T] = tuple[str, Callable[[T], Cell | str | None]]
 """A heading and a function that returns an item's cell, or None if it has no value."""
 
 
@@ -60,7 +57,7 @@ class Table:
         return [any(cell.value is not None for cell in column) for column in zip(*self.rows, strict=True)]
 
 
-def build_table(
+def build_table[T](
     title: str, items: Sequence[T], columns: Iterable[Column[T]], note: str = "",
     highlight: Callable[[T], bool] = lambda _: False,
 ) -> Table:  # fmt: skip

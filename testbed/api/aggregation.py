@@ -4,8 +4,6 @@ Yin, Chen, Ramchandran, Bartlett: "Byzantine-Robust Distributed Learning", ICML 
 Blanchard, El Mhamdi, Guerraoui, Stainer: "Machine Learning with Adversaries", NIPS 2017 (Krum).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Annotated, Literal

@@ -4,8 +4,6 @@ Each NumPy operator makes a pass over main memory, and most allocate their resul
 one pass and needs no large temporary. The results are the same in every bit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

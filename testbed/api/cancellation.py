@@ -1,17 +1,12 @@
 """Operations that a coordinator can cancel, such as a collective whose group has lost a member."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import TypeVar
 
 from testbed.api.datatypes import Message
 from testbed.api.errors import PeerLostError
 from testbed.api.node import Node
-
-T = TypeVar("T")
 
 
 class Cancellable:
@@ -27,7 +22,7 @@ class Cancellable:
         self._scopes: dict[int, asyncio.Timeout] = {}
         node.on_message(tag, self._cancel)
 
-    async def run(self, number: int, operation: Callable[[], Awaitable[T]]) -> T | None:
+    async def run[T](self, number: int, operation: Callable[[], Awaitable[T]]) -> T | None:
         """Run an operation.
 
         Args:

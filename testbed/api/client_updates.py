@@ -3,8 +3,6 @@
 An update is a gradient, or the change of the model in a round of local steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from importlib.util import find_spec

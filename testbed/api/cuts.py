@@ -1,7 +1,5 @@
 """Partitioning of a model's layers into the stages of a pipeline, and placement of the stages on workers."""
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,23 +1,21 @@
 """Data types passed between an algorithm and its node."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Annotated, Any, Literal, TypeAlias
+from typing import Annotated, Any, Literal
 
 import numpy as np
 import numpy.typing as npt
 
-Vector: TypeAlias = npt.NDArray[np.float32]
+Vector = npt.NDArray[np.float32]
 """One-dimensional float32 array, such as a flattened model or gradient."""
-Average: TypeAlias = Vector | Mapping[str, Vector | tuple[Vector, float]]
+Average = Vector | Mapping[str, Vector | tuple[Vector, float]]
 """An average of the workers' models, or the models to include in it by worker, each with an optional weight."""
-Seconds: TypeAlias = Annotated[float, "seconds"]
+Seconds = Annotated[float, "seconds"]
 """Type of a hyperparameter that experiment files may give as a number of seconds or with a unit, such as `500 ms`."""
-MembershipEvent: TypeAlias = Literal["lost", "recovered", "restarted"]
+MembershipEvent = Literal["lost", "recovered", "restarted"]
 """Change of a peer's status. A `recovered` peer responds again and has kept its state; a `restarted` peer has none."""
-Severity: TypeAlias = Literal["error", "warning", "note"]
+Severity = Literal["error", "warning", "note"]
 """Severity of a caveat: a result is wrong or missing, a fact is worth knowing, or a setting applies."""
 
 

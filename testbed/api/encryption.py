@@ -1,7 +1,5 @@
 """Cost model of homomorphic encryption: longer messages, and time to encrypt and decrypt. Values are not changed."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from fractions import Fraction

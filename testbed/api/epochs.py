@@ -1,7 +1,5 @@
 """Rounds whose length is given in passes over the local data."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 from typing import Annotated, ClassVar, Self

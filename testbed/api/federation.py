@@ -1,7 +1,5 @@
 """The two sides of a synchronous round with all shared options: selection, aggregation, privacy and encryption."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Annotated, Any
@@ -134,7 +132,7 @@ class FederatedServer(Rounds):
         expiry = None if timeout is None else node.now() + timeout
         try:
             updates = await node.gather_some(tag, workers, quorum=goal, version=version, deadline=timeout)
-        except (PeerLostError, DeadlineExceededError):
+        except PeerLostError, DeadlineExceededError:
             updates = await self._gather_quorum(tag, workers, version, expiry)
         node.discard(tag, node.workers, version)
         if len(updates) > goal:  # simultaneous arrivals; choosing by rank would bias the model

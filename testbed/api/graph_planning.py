@@ -4,14 +4,12 @@ Gossip on a graph with spectral gap 1 - lambda needs about 1 / (1 - lambda) roun
 constant factor, so the best graph minimises round time / (1 - lambda).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
 from itertools import combinations
-from typing import Literal, TypeAlias
+from typing import Literal
 
 import numpy as np
 
@@ -21,7 +19,7 @@ from testbed.api.graphs import Edges, Graph, GraphKind, build_graph, find_distan
 from testbed.api.node import Node
 from testbed.api.options import Options, RunSettings
 
-GraphChoice: TypeAlias = Literal[GraphKind, "measured"] | Edges
+GraphChoice = Literal[GraphKind, "measured"] | Edges
 """Value of the `graph` hyperparameter: a topology of `build_graph`, a ring ordered by `measure_ring`, or edges."""
 LISTED_EDGES = "listed edges"
 _THRESHOLDS = (1.2, 3.0)

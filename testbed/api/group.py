@@ -8,8 +8,6 @@ The learning rate follows the number of samples that all workers have processed.
 members that read it at different times can get different rates, so they agree on one alongside each all-reduce.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ The trained model is never cut. One node computes ordinary gradients with `untim
 result. The stages spend the time with `compute`, and exchange messages of the right size with `post_bytes`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Sequence
 from dataclasses import dataclass, replace
 from typing import Annotated, Any, Protocol

@@ -1,7 +1,5 @@
 """The choice between keeping and resetting the workers' optimiser between rounds."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

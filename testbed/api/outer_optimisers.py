@@ -3,8 +3,6 @@
 The pseudo-gradient D is the model before a round of local steps minus the model after it.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from testbed.api.datatypes import Vector

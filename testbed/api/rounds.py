@@ -1,7 +1,5 @@
 """Distribution of a model and collection of updates by a server, in the presence of failures and stragglers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field

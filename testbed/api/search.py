@@ -1,10 +1,8 @@
 """Declaration of the hyperparameter values that tuning tries."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any
 
 
 @dataclass(frozen=True)
@@ -17,5 +15,5 @@ class Range:
     """Whether values are uniform on a logarithmic scale, which requires `low` > 0."""
 
 
-SearchSpace: TypeAlias = Mapping[str, Range | Sequence[Any]]
+SearchSpace = Mapping[str, Range | Sequence[Any]]
 """A `Range` or a sequence of choices for each hyperparameter."""

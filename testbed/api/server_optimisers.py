@@ -12,8 +12,6 @@ Hsu, Qi, Brown 2019 (arXiv:1909.06335); Reddi et al.: "Adaptive Federated Optimi
 As in Flower, m and v start at 0. There is no bias correction.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Annotated, Literal

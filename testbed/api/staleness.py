@@ -1,7 +1,5 @@
 """Logical clocks for bounded staleness."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 

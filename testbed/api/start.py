@@ -1,7 +1,5 @@
 """The start of training without a download, as every node builds the initial model from the seed."""
 
-from __future__ import annotations
-
 from collections.abc import Coroutine, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Declaration that an algorithm's update rule replaces the workload's optimiser."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from testbed.api.options import Options

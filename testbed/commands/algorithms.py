@@ -1,7 +1,5 @@
 """`testbed algorithms`: list algorithms and their hyperparameters."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """`testbed atlas`: rank algorithms across networks, or add one to the ranking."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

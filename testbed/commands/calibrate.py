@@ -1,7 +1,5 @@
 """`testbed calibrate`: measure the simulator's timing error for an experiment."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import typer

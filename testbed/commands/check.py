@@ -1,7 +1,5 @@
 """`testbed check`: validate an experiment file."""
 
-from __future__ import annotations
-
 import math
 import sys
 from dataclasses import replace

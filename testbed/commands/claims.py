@@ -1,7 +1,5 @@
 """`testbed claims`: check published claims against finished runs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """`testbed clean`: remove orphaned resources or superseded runs."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`testbed doctor`: check engine requirements and measure the machine's capacity."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import astuple, dataclass
 from textwrap import fill, indent

@@ -1,7 +1,5 @@
 """`testbed gallery`: write a page with the results of several experiments."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """`testbed kernel`: build or locate the guest kernel of the virtual engine."""
 
-from __future__ import annotations
-
 import subprocess
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`testbed mininet`: open the Mininet CLI on a network."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from typing import Annotated

@@ -1,7 +1,5 @@
 """`testbed report`: compare finished runs."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """`testbed serve`: browse results in a web interface."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

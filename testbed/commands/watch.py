@@ -1,7 +1,5 @@
 """`testbed watch`: follow the progress of runs started by another process."""
 
-from __future__ import annotations
-
 import math
 import os
 import time

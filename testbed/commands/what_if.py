@@ -1,7 +1,5 @@
 """`testbed what-if`: find the change that speeds up each algorithm most."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Interface through which a node runs gradient and training jobs."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from typing import Protocol

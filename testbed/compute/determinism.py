@@ -7,8 +7,6 @@ matrices with MKL, whose only vendor-independent mode is three times slower, so 
 * `portable` uses AVX2 and MKL's vendor-independent mode.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import platform

@@ -1,7 +1,5 @@
 """Availability of PyTorch devices, and the assignment of GPUs to processes."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 With several servers, the last model that any of them submitted is saved.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

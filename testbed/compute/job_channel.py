@@ -1,7 +1,5 @@
 """Base class for submitting jobs through a shared-memory slot."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 
 from testbed.api import ComputeError, DivergenceError, Vector

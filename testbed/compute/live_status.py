@@ -3,8 +3,6 @@
 Reporting progress on the guest console instead would affect virtual time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any

@@ -4,8 +4,6 @@ Numerical libraries choose their summation order by cache size as well as instru
 their results instead of their CPU model.
 """
 
-from __future__ import annotations
-
 import gc
 import hashlib
 import os

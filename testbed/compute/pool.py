@@ -8,8 +8,6 @@ The processes descend from a launcher that is forked before the run loads anythi
 A later fork would share CUDA contexts, threads and the open files of datasets.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import pickle
@@ -25,7 +23,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import IO, Any, NoReturn, TypeVar
+from typing import IO, Any, NoReturn
 
 import numpy as np
 
@@ -34,7 +32,6 @@ from testbed.record.output import Origin, attribute_output, get_origin
 from testbed.workload.objective import Objective
 
 _MFD_CLOEXEC = 1
-T = TypeVar("T")
 
 MIN_JOB_TIME, MIN_TIME_PER_BYTE = 1e-3, 1e-9
 """Seconds that a job must take to be worth a transfer: a fixed part, and a part per byte of the model."""
@@ -108,7 +105,7 @@ class ComputePool:
         self.error: Exception | None = None
         """The first error of any job."""
 
-    def submit(self, objective: Objective, function: Callable[..., T], *args: Any) -> Callable[[], T]:
+    def submit[T](self, objective: Objective, function: Callable[..., T], *args: Any) -> Callable[[], T]:
         """Start `function(objective, *args)`, and return a function that waits for its result or raises its error.
 
         Arrays among the arguments may be modified afterwards.
@@ -221,7 +218,7 @@ class PooledObjective(Objective):
 
     pool: ComputePool | None = None
 
-    def map(self, function: Callable[..., T], arguments: Sequence[tuple[Any, ...]]) -> Iterator[T]:
+    def map[T](self, function: Callable[..., T], arguments: Sequence[tuple[Any, ...]]) -> Iterator[T]:
         # Only this process knows the step of the model that it evaluates.
         if (pool := self.pool) is None or len(arguments) < 2 or self.workload.traits.reads_progress:
             yield from super().map(function, arguments)

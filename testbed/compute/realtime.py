@@ -4,8 +4,6 @@ Each worker forks a training process after loading the objective, which keeps it
 processes share the worker's slot. Evaluation is slow and the clock cannot be paused, so snapshots are spooled.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import select
@@ -114,7 +112,7 @@ def _train(
                 with use_threads(objective.threads):
                     run_job(objective, slots, index, _reject_snapshot)
             control.send(b".")
-    except (BrokenPipeError, ConnectionResetError, KeyboardInterrupt):
+    except BrokenPipeError, ConnectionResetError, KeyboardInterrupt:
         pass  # the worker has exited
     finally:
         os._exit(0)

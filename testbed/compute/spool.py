@@ -3,8 +3,6 @@
 Each file holds a JSON header line followed by raw float32 parameters, and is renamed atomically when complete.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from itertools import count

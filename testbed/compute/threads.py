@@ -1,7 +1,5 @@
 """PyTorch's threads within a compute process."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

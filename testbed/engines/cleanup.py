@@ -4,8 +4,6 @@ Every process of a run refers to the run's working directory, whose lock is rele
 removes namespaces, links, bridges and qdiscs once those processes are gone.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import shlex

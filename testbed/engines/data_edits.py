@@ -1,7 +1,5 @@
 """Detection of edits to a lazy dataset during a run, which may then have trained on two versions."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Engine lookup by name. Engines are imported on first use; their capabilities are in `testbed.spec.engines`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol

@@ -1,7 +1,5 @@
 """What a run with a natural partition records for the table of sites."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The wall-clock limit of a run. A plain number limits its total time, and the default only a time without progress."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from testbed.spec.engines import ENGINES

@@ -3,8 +3,6 @@
 Backbones are imported from measured matrices and published networks. Hosts are named `w1`, `w2`, ... and `server`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 

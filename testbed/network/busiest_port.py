@@ -1,7 +1,5 @@
 """The port that limits a pattern of traffic."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """The description of a packet capture, shared by the runner and the emulated network."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 SUMMARY_FILE = "captures.json"

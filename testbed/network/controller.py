@@ -1,7 +1,5 @@
 """The settings of a user's OpenFlow controller."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 SUPPLIED_APPLICATIONS = ("app.simple_switch_13", "app.simple_switch")

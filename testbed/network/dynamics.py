@@ -4,13 +4,11 @@ Expansion is deterministic given the RNG. Events are stored unexpanded, because 
 about 100,000 changes.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import pairwise, permutations
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 from testbed.network.default_queues import resize_default_queues
 from testbed.network.link_state import Effect, build_timeline
@@ -29,9 +27,9 @@ _PARAMETER_NAMES = {"lasts": "duration", "last": "duration", "slow": "slowdown",
 RANDOM_KINDS = ("wandering", "bursts")
 """Kinds of event that draw random numbers."""
 
-SitePairs: TypeAlias = Sequence[tuple[str, str]]
+SitePairs = Sequence[tuple[str, str]]
 """Links as pairs of site names."""
-Steps: TypeAlias = tuple[tuple[float, float], ...]
+Steps = tuple[tuple[float, float], ...]
 """A piecewise-constant function, as pairs of start time in seconds and value. The last pair only marks the end."""
 DIRECTIONS = ("up", "down")
 """Names of the trace series that set the rate of one direction. `up` is from the first site of a link to the second."""

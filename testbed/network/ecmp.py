@@ -7,8 +7,6 @@ ports per switch would stay idle. To avoid this polarisation, a router repeats i
 hashes that an earlier router has told apart.
 """
 
-from __future__ import annotations
-
 import math
 from graphlib import TopologicalSorter
 from random import Random

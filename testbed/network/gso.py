@@ -4,8 +4,6 @@ Linux sends up to 64 kB at once. A full queue drops a GSO packet whole, where a 
 the testbed sends about 15 kB unless the size is known to matter, or saves much CPU time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from testbed.network.model import MSS, Change, Channel, Link, Network, Tcp

@@ -4,8 +4,6 @@ Both depend on the links. A host adopts the sizes that a link change calls for w
 a change has no effect before its time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import groupby

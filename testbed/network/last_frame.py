@@ -8,8 +8,6 @@ A netem behind each htb would also serve programs. However, each hop would then 
 of one segment double the CPU time of a bulk transfer.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections.abc import Sequence

@@ -11,8 +11,6 @@ too slow instead of 12% too fast. See docs/collectives.md for the resulting limi
 Programs load a copy of this file, so it imports only the standard library.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple

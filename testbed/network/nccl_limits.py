@@ -1,20 +1,18 @@
 """Closed-form limits on the time of NCCL's transfers around a ring of hosts; see `testbed.network.nccl`."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Sequence
 from itertools import pairwise
 from statistics import fmean
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple
 
 from testbed.network.model import Channel, Network, Tcp
 from testbed.network.nccl import CHANNELS, Transfer
 from testbed.network.routes import find_site_paths, get_channels
 from testbed.network.sysctl import compute_max_window
 
-Limit: TypeAlias = Literal["bandwidth", "in_flight", "sockets"]
+Limit = Literal["bandwidth", "in_flight", "sockets"]
 INITIAL_WINDOW = 10
 """TCP's initial window in segments (RFC 6928)."""
 MIN_RTO = 0.2

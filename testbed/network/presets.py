@@ -3,16 +3,13 @@
 Unless stated otherwise, the uplink points towards the parameter server and the downlink away from it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from itertools import combinations
-from typing import TypeAlias
 
 from testbed.network.model import Channel, Link, Network, Site
 
-ChannelPair: TypeAlias = tuple[Channel, Channel]
+ChannelPair = tuple[Channel, Channel]
 """The (uplink, downlink) channels of a link."""
 
 

@@ -1,7 +1,5 @@
 """The nodes and links of an imported Mininet script, as the script names and numbers them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from functools import cached_property
 

@@ -1,7 +1,5 @@
 """Sysctls and socket buffer sizes for hosts and routers."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import replace

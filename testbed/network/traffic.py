@@ -1,7 +1,5 @@
 """Background traffic models. Schedules are deterministic given the RNG."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from dataclasses import dataclass

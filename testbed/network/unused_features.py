@@ -1,7 +1,5 @@
 """Detection of ECMP, ECN and DCTCP where they cannot have an effect."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from testbed.network.model import Network, Tcp

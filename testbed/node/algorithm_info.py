@@ -1,13 +1,12 @@
 """Algorithm metadata extracted from source files: summary, roles and hyperparameters."""
 
-from __future__ import annotations
-
 import ast
 import dataclasses
 import inspect
 import json
 import sys
 import typing
+from annotationlib import Format, get_annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
@@ -140,7 +139,7 @@ def read_field_docs(hparams_cls: type) -> dict[str, str]:
     docs: dict[str, str] = {}
     for cls in reversed(hparams_cls.__mro__):
         file = getattr(sys.modules.get(cls.__module__), "__file__", None)
-        if file is None or not inspect.get_annotations(cls) or cls.__module__.startswith("pydantic"):
+        if file is None or not get_annotations(cls, format=Format.FORWARDREF) or cls.__module__.startswith("pydantic"):
             continue
         docs |= _parse_classes(Path(file).read_bytes()).get(cls.__name__, {})
     return docs

@@ -12,8 +12,6 @@ The built-in servers with stale updates supply these models:
     gssp, groups_in_turn
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import NamedTuple

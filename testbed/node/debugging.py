@@ -1,7 +1,5 @@
 """Attribution of running code to a node, for its output and for the debugger."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import sys

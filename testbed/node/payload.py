@@ -1,7 +1,5 @@
 """Message sizes of the payload model, which may be larger than the trained model."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

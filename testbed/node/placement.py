@@ -1,7 +1,5 @@
 """Placement of nodes on hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """Detection of nodes that poll for a message which nothing can send any more."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial

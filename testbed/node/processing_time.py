@@ -5,8 +5,6 @@ quantised all-reduce among N workers compresses for 1/N longer, because it also 
 towards neither compute utilisation nor compute energy.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Transport and record-writer interfaces used by a node."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Protocol
 

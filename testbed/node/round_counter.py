@@ -1,7 +1,5 @@
 """Counting of rounds in runs without a dataset, which end as soon as their step time is known."""
 
-from __future__ import annotations
-
 import math
 
 from testbed.spec.run import RunSpec

@@ -3,8 +3,6 @@
 With a time limit, the run ends with its last sample. Without one, it ends with the model that includes that sample.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from testbed.compute.backend import ComputeBackend

@@ -1,7 +1,5 @@
 """The models that a node submits for evaluation."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple

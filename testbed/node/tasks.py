@@ -1,23 +1,20 @@
 """Lifetime management and error reporting for a node's background tasks."""
 
-from __future__ import annotations
-
 import asyncio
 import traceback
 from collections.abc import Callable, Coroutine, Generator
 from itertools import count
 from pathlib import Path
-from typing import Any, Generic, TypeVar
+from typing import Any
 from weakref import WeakValueDictionary
 
 from testbed.paths import ALGORITHMS
 
-T = TypeVar("T")
 _LIBRARY_DIRS = (Path(__file__).parents[1], Path(asyncio.__file__).parents[1])
 """Directories of this package and the standard library."""
 
 
-class TaskHandle(Generic[T]):
+class TaskHandle[T]:
     """Opaque task handle that implements `testbed.api.Task`.
 
     An unretrieved exception is reported when the handle is released. asyncio reports it only when the task is
@@ -69,14 +66,14 @@ class TaskSet:
         self._handles: WeakValueDictionary[int, TaskHandle[Any]] = WeakValueDictionary()
         self._ids = count()
 
-    def start(self, coro: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def start[T](self, coro: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Schedule a coroutine as a task."""
         task = asyncio.get_running_loop().create_task(coro)
         self._tasks[task] = None
         task.add_done_callback(self._tasks.pop)
         return task
 
-    def spawn(self, coro: Coroutine[Any, Any, T]) -> TaskHandle[T]:
+    def spawn[T](self, coro: Coroutine[Any, Any, T]) -> TaskHandle[T]:
         """Schedule a coroutine and return a handle that reports unretrieved exceptions."""
         handle = self._handles[next(self._ids)] = TaskHandle(self.start(coro), self._is_expected)
         return handle

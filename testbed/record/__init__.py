@@ -12,8 +12,6 @@ Example:
 Engines and guests also import this package, so pandas and Arrow are imported lazily.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:

@@ -1,7 +1,5 @@
 """Selection and storage of caveats. Those of settings have a file, and those raised by algorithms are notes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterable
 from pathlib import Path
@@ -75,7 +73,7 @@ def decode_caveat(name: str, label: str, display_name: str = "") -> Caveat | Non
     """Return the caveat that a note of the algorithm `label` stores, or None for any other note."""
     try:
         severity, text, action = json.loads(name.removeprefix(NOTE_PREFIX))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return None
     if not name.startswith(NOTE_PREFIX) or severity not in SEVERITIES:
         return None

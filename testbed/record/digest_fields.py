@@ -1,7 +1,5 @@
 """The part of a spec that its digest covers, which stays the same when the testbed gains a setting."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import MISSING, Field, fields, is_dataclass
 from functools import cache

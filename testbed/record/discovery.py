@@ -1,7 +1,5 @@
 """Classification of stored runs as done, failed, unfinished, missing or damaged."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import replace
@@ -120,7 +118,7 @@ def apply_observations(runs: Sequence[StoredRun]) -> None:
             tcp = deserialise(Tcp, observed["tcp"])
             failures = deserialise(tuple[Failure, ...], observed["failures"])
             interval = max(interval, float(observed.get("evaluate_every", 0.0)))
-        except (AttributeError, KeyError, TypeError, ValueError):
+        except AttributeError, KeyError, TypeError, ValueError:
             run.mark_corrupt(ValueError(f"{run.run_dir.path / 'fidelity.json'} is corrupt"))
         else:
             run.spec = replace(run.spec, network=network, tcp=tcp, failures=failures)

@@ -3,8 +3,6 @@
 Unlike `by_worker`, it always has the workers' own models, and every test sample of a worker has the same weight.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass

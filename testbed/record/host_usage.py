@@ -1,7 +1,5 @@
 """Per-host totals and the step time of a run of external programs, and their representation in the `notes` table."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 

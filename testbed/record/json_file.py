@@ -1,29 +1,25 @@
 """Optional JSON files in a results directory."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from testbed.errors import UserError
 from testbed.spec.serialisation import serialise
 from testbed.system.atomic_write import write_atomically
-
-T = TypeVar("T")
 
 
 def read_json(path: Path) -> dict[str, Any]:
     """Read a JSON object, or return an empty dict if the file is missing or corrupt."""
     try:
         content = json.loads(path.read_text(encoding="utf-8"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
     return content if isinstance(content, dict) else {}
 
 
-def write_optional(path: Path, value: T, default: T) -> None:
+def write_optional[T](path: Path, value: T, default: T) -> None:
     """Store a value atomically, or remove the file if the value equals `default`.
 
     A file that already holds the value is left untouched.
@@ -36,7 +32,7 @@ def write_optional(path: Path, value: T, default: T) -> None:
         write_atomically(path, text)
 
 
-def read_optional(path: Path, parse: Callable[[Any], T], default: T, fix: str = "run: testbed report FILE") -> T:
+def read_optional[T](path: Path, parse: Callable[[Any], T], default: T, fix: str = "run: testbed report FILE") -> T:
     """Read a value that `write_optional` stored.
 
     Args:
@@ -52,5 +48,5 @@ def read_optional(path: Path, parse: Callable[[Any], T], default: T, fix: str = 
         return default
     try:
         return parse(json.loads(path.read_text(encoding="utf-8")))
-    except (OSError, ValueError, TypeError, KeyError, AttributeError):
+    except OSError, ValueError, TypeError, KeyError, AttributeError:
         raise UserError(f"{path} is corrupt or incompatible; remove it and {fix}") from None

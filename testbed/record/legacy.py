@@ -4,8 +4,6 @@
 be loaded, but are pooled only if their digests match. The patterns below match stored keys and must not change.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Reuse of a run that stopped at its target, in an experiment with a longer horizon."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reading of stored files without the credentials that earlier versions wrote into them."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

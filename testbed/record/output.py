@@ -7,8 +7,6 @@ A line that a model or loss prints during a training step is labelled with that 
 model is built. During evaluation, it is `evaluation` or the node that called `snapshot`.
 """
 
-from __future__ import annotations
-
 import io
 import logging
 import re

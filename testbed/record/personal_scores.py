@@ -5,8 +5,6 @@ their own models, the `(mean)` row has the run's score instead of that of the av
 towards it, with its last evaluated model. Until it has one, it counts with the server's, or else with the initial one.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from dataclasses import dataclass, field

@@ -1,12 +1,10 @@
 """Progress updates that engines report to higher layers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Literal, TypeAlias
+from typing import Literal
 
-State: TypeAlias = Literal["starting", "booting", "probing", "training", "evaluating", "done", "failed"]
+type State = Literal["starting", "booting", "probing", "training", "evaluating", "done", "failed"]
 
 
 @dataclass(frozen=True)

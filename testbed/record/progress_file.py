@@ -3,8 +3,6 @@
 The file is replaced atomically about once per second, and retains the final state when the run ends.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os
@@ -15,7 +13,7 @@ from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 from threading import Lock
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunDir, find_run_dirs
@@ -35,7 +33,7 @@ DEAD_AFTER = 180.0
 MAX_POINTS = 64
 """Maximum length of a curve. Longer curves are downsampled by a factor of two."""
 
-Curve: TypeAlias = list[tuple[float, float]]
+type Curve = list[tuple[float, float]]
 
 
 @dataclass(frozen=True)
@@ -135,7 +133,7 @@ def read_report(path: Path) -> Report | None:
         if path.is_symlink():
             return None
         report = _get_adapter().validate_python(json.loads(path.read_text()))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return report if report.metric in METRICS and report.horizon > 0 else None
 

@@ -1,7 +1,5 @@
 """Access to the final models that runs save with `workload.save_model`."""
 
-from __future__ import annotations
-
 import logging
 from pathlib import Path
 from typing import TYPE_CHECKING

@@ -3,8 +3,6 @@
 Settings that cannot change any recorded result are ignored.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping
 from dataclasses import replace

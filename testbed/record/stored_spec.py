@@ -1,7 +1,5 @@
 """Comparison of a stored `spec.yaml` with a requested run."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re
@@ -46,7 +44,7 @@ class StoredSpec:
         """Return the stored spec, or None if it is missing or unreadable."""
         try:
             return _parse_spec(self.path.read_text())
-        except (OSError, ValueError, KeyError, SpecError):
+        except OSError, ValueError, KeyError, SpecError:
             return None
 
     def find_conflicts(self, run: RunSpec) -> list[str]:
@@ -58,7 +56,7 @@ class StoredSpec:
         try:
             stored = extend_horizon(self._load(run), self.path.parent, run.horizon.time)
             changes = find_changes(adopt_inert_settings(stored, run, self.path.parent), run)
-        except (SpecError, UnicodeDecodeError, KeyError):  # KeyError: unknown engine or metric
+        except SpecError, UnicodeDecodeError, KeyError:  # KeyError: unknown engine or metric
             return ["spec.yaml is corrupt or incompatible"]
         same_parser = self.parser_revision == get_parser_revision()
         return [str(change) for change in changes if same_parser or not is_data_change(change)]
@@ -67,7 +65,7 @@ class StoredSpec:
         """Format the differences that only make the run stale: site names and values parsed from data files."""
         try:
             stored = self._load(run)
-        except (SpecError, UnicodeDecodeError):
+        except SpecError, UnicodeDecodeError:
             return []
         return [*map(str, filter(is_data_change, find_changes(stored, run))), *diff_site_names(stored, run)]
 

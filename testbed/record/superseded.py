@@ -15,8 +15,6 @@ This swap has two renames too. If the process is killed between them, the old re
 and the next command repeats all runs.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -6,8 +6,6 @@ checked once, before anything in it is opened. This also covers the libraries th
 The check does not protect a directory that somebody else changes while a command runs.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Iterator
 from pathlib import Path
@@ -55,7 +53,7 @@ def is_inside(path: Path, root: Path) -> bool:
     """Return whether a path, which need not exist, resolves to a location in `root`."""
     try:
         target = os.path.realpath(path, strict=True)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         target = os.path.realpath(path)  # writing would create it
     except OSError:  # the target is unknown, for example because of a loop
         return False

@@ -7,8 +7,6 @@ Times are virtual seconds since training started. Sizes are payload bytes, excep
 Arrow is imported lazily.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

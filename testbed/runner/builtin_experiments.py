@@ -1,7 +1,5 @@
 """The names of the built-in experiments. This module must not import NumPy."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`testbed run --pcap`: the links to capture, the runs that need a capture, and the resulting files."""
 
-from __future__ import annotations
-
 import logging
 import os
 from collections.abc import Sequence

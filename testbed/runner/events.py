@@ -1,19 +1,17 @@
 """Callbacks for observing an experiment from a terminal, a notebook or a test."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from testbed.record.progress import Progress
     from testbed.runner.reporting.comparison import DirectoryComparison
     from testbed.spec.run import RunSpec
 
-ProgressCallback: TypeAlias = "Callable[[Progress], None]"
+type ProgressCallback = Callable[[Progress], None]
 """Callback that receives progress updates. It may be called from any thread."""
 
 

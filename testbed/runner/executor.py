@@ -1,7 +1,5 @@
 """Execution of a batch of runs, locally or on a cluster. A rerun replaces a finished run only once it succeeds."""
 
-from __future__ import annotations
-
 import logging
 import os
 import shutil
@@ -11,7 +9,7 @@ from dataclasses import dataclass, replace
 from functools import cache
 from itertools import product
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Protocol
 
 from testbed.engines.registry import create_engine
 from testbed.errors import DISK_FULL, DiskFullError, UserError, convert_write_errors
@@ -33,7 +31,7 @@ from testbed.workload.backends.base import resolve_torch
 if TYPE_CHECKING:
     from testbed.engines.estimates.runtime_estimate import RuntimePredictor
 
-    WorkItems: TypeAlias = Sequence[tuple[RunSpec, RunDir]]
+    type WorkItems = Sequence[tuple[RunSpec, RunDir]]
     """Runs to execute and their directories."""
 
 event_log = logging.getLogger("testbed.events")

@@ -1,7 +1,5 @@
 """Fallback to the sim engine on machines that cannot run the guest kernel."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from pathlib import Path

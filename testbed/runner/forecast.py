@@ -1,7 +1,5 @@
 """Wall-clock time estimates, calibrated on similar finished runs."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from math import ceil

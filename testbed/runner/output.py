@@ -1,7 +1,5 @@
 """The summary of what the runs of a batch printed, and of their tracebacks."""
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Iterator, Sequence

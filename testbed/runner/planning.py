@@ -1,7 +1,5 @@
 """The plan of an experiment: the trials and runs that remain to be executed."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The `testbed run` command of an experiment, from which advice derives the commands that it prints."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from itertools import count, pairwise

@@ -1,7 +1,5 @@
 """The seeds of each algorithm: storing them with the results, and adding seeds under `seeds: auto`."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The imports that `testbed run` shares with its simulated runs. This module must not import NumPy."""
 
-from __future__ import annotations
-
 import os
 import sys
 import threading
@@ -63,7 +61,7 @@ def can_share_numpy(file: Path, engine: str | None, settings: Sequence[str]) -> 
             key, _, text = setting.partition("=")
             if key.strip() == "engine":
                 configured = parse_yaml(text, key).value
-    except (UserError, RecursionError):  # reported when the experiment is read
+    except UserError, RecursionError:  # reported when the experiment is read
         return False
     engine = engine or str(configured)
     return engine in ENGINES and ENGINES[engine].simulated

@@ -1,7 +1,5 @@
 """Comparison of the settings of stored runs with those of an experiment."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import suppress

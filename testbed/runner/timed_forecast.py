@@ -1,7 +1,5 @@
 """The estimates of `--dry-run`, which multiply each run's work by the times of real steps and evaluations."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections import defaultdict

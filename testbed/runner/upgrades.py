@@ -4,8 +4,6 @@ The evidence is what every version stores with its results, so no list of earlie
 loses nothing: either the command asks for `--replace`, or the results move aside without it.
 """
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 from collections.abc import Iterable, Mapping, Sequence
@@ -166,7 +164,7 @@ def _check_edited(file: Path) -> bool | None:
         return None
     try:
         return bool(_read_status(file, "all") or _read_status(NETWORKS, "no"))
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return None
 
 

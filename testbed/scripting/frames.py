@@ -1,7 +1,5 @@
 """The frames that `Results` derives from the comparison of one configuration."""
 
-from __future__ import annotations
-
 import math
 from typing import TYPE_CHECKING
 

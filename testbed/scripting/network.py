@@ -1,7 +1,5 @@
 """Loading of a network by itself, for adapters to other emulators."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path

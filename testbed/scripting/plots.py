@@ -1,7 +1,5 @@
 """The plot methods of `Results`. Matplotlib is imported on first use."""
 
-from __future__ import annotations
-
 import logging
 from abc import ABC, abstractmethod
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Progress display for scripts (stderr) and notebooks (cell output)."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The sections that tools add to reports. A tool is imported only if it has stored something."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING
 

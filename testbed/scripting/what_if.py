@@ -1,7 +1,5 @@
 """Implementation of `testbed.what_if`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any

@@ -8,8 +8,6 @@ Each step writes its state to a file of its name in the directory `TESTBED_PROGR
 `paused.ID`, and removes both afterwards.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import select

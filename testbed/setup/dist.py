@@ -4,8 +4,6 @@ The Linux wheel contains a GPL-2.0 kernel that is statically linked with glibc (
 corresponding source to accompany it, so the wheel is never written without that archive.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -20,7 +20,7 @@ cd "$(dirname "$0")/../.."
 
 . testbed/setup/python.sh
 TORCH_INDEX=${TORCH_INDEX-https://download.pytorch.org/whl/cpu}
-TORCH=${TORCH:-torch==2.13.0}
+TORCH=${TORCH:-torch==2.16.0}
 STAMP=$VENV/wan-testbed.key
 BASE=$VENV/wan-testbed.base
 CONSTRAINTS=testbed/setup/constraints.txt

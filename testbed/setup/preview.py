@@ -4,8 +4,6 @@ The runs go to a temporary directory, so they can neither replace nor join store
 kept. Neither it nor the text ranks the algorithms, because the emulated runs that follow may give another order.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import sys
@@ -68,7 +66,7 @@ def main(file: str) -> None:
     print(f"{PREFIX}simulating one seed of {file} while the guest kernel compiles", flush=True)
     try:
         lines = [*preview(Path(file)), "this was a simulation, not the result; the emulated runs follow"]
-    except (UserError, IncompleteError, OSError):
+    except UserError, IncompleteError, OSError:
         lines = ["unavailable for this experiment"]
     print("".join(f"{PREFIX}{line}\n" for line in lines), end="", flush=True)
 

@@ -3,9 +3,9 @@
 
 VENV=${TESTBED_VENV:-.venv}
 # The minor versions that constraints.txt supports, and the one to install if none is present.
-OLDEST_MINOR=11
-NEWEST_MINOR=14
-INSTALLED_VERSION=3.12
+OLDEST_MINOR=15
+NEWEST_MINOR=15
+INSTALLED_VERSION=3.15
 SYSTEM_PYTHON=/usr/bin/python3
 DATA_HOME=${XDG_DATA_HOME:-${HOME:-}/.local/share}
 CONDA_PYTHON_DIR=$DATA_HOME/wan-testbed/python

@@ -1,7 +1,5 @@
 """The optional dependencies of an experiment: `python -m testbed.setup.requirements FILE`."""
 
-from __future__ import annotations
-
 import os
 import sys
 from contextlib import redirect_stdout

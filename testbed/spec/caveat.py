@@ -1,7 +1,5 @@
 """The finding of a check, whether it examines settings or results. `testbed.record.caveat` stores and orders them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from testbed.api.datatypes import Severity

@@ -1,7 +1,5 @@
 """Resolution of scheduled outages and random churn into one schedule without overlaps."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator

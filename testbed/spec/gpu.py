@@ -1,7 +1,5 @@
 """The model of a GPU on which programs are charged."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 

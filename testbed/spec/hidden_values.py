@@ -3,21 +3,19 @@
 A run that is about to execute has the values, and its stored spec has their digests. Older specs have the values too.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from itertools import chain
-from typing import Any, TypeAlias
+from typing import Any
 
 from testbed.spec.run import AlgorithmConfig, ProgramSpec, RunSpec
 from testbed.usercode.credentials import MASK, are_different, hash_value, is_credential, is_digest, is_secret_setting
 from testbed.usercode.hidden_globals import PRIVATE_VALUES
 
-Converter: TypeAlias = Callable[[str, str], str]
+Converter = Callable[[str, str], str]
 """Function from a variable's name and value to the text that replaces the value."""
 _CHANGED = "<another value>"
 _ASSIGNMENT = re.compile(
@@ -96,7 +94,7 @@ def mask_differences(old: RunSpec, new: RunSpec) -> tuple[RunSpec, RunSpec]:
     convert_setting(old.algorithm.hyper, partial(_collect, old_values))
     new = _set_hyper(new, convert_setting(new.algorithm.hyper, partial(_compare, old_values)))
     old = mask_hyperparameters(old)
-    pairs = list(map(_mask_pair, old.algorithm.programs, new.algorithm.programs))
+    pairs = list(map(_mask_pair, old.algorithm.programs, new.algorithm.programs, strict=False))
     return _set_programs(old, [pair[0] for pair in pairs]), _set_programs(new, [pair[1] for pair in pairs])
 
 

@@ -3,8 +3,6 @@
 The algorithms run unchanged on a small stand-in task, with messages of the stated size. Nothing is evaluated.
 """
 
-from __future__ import annotations
-
 import math
 
 BYTES_PER_VALUE = {"fp32": 4, "bf16": 2, "fp16": 2, "fp8": 1}

@@ -1,7 +1,5 @@
 """The inputs of a cost estimate."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 

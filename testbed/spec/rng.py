@@ -1,7 +1,5 @@
 """Independent random number streams derived from the seed of a run."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import TYPE_CHECKING
 

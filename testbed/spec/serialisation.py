@@ -4,8 +4,6 @@ A field declared with `field(metadata={"alias": key})` is stored under `key` ins
 `{"omit_default": True}` is stored only if it differs from its default, and one with `{"transient": True}` never is.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import types
 import typing

@@ -1,7 +1,5 @@
 """Recognition of shell syntax in the command lines of programs."""
 
-from __future__ import annotations
-
 import re
 import shlex
 

@@ -4,8 +4,6 @@ A run's spec also holds what only its execution needs: the stand-in task of a ru
 the files that a Mininet script exported. Outputs take their settings from here, so that none has to hide these itself.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from testbed.spec.model_size import STAND_IN

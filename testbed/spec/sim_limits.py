@@ -3,8 +3,6 @@
 The engine stores their labels with each run, so that reports can list them.
 """
 
-from __future__ import annotations
-
 from testbed.network.dynamics import may_reroute
 from testbed.spec.run import RunSpec
 

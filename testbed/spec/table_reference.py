@@ -3,8 +3,6 @@
 Caches, stored specs and remote workers identify a dataset by its name, so the name includes all reading options.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict, dataclass, field
 from pathlib import PurePosixPath

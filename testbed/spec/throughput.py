@@ -1,7 +1,5 @@
 """Compression throughput settings of a run."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, fields
 
 

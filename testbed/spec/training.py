@@ -1,7 +1,5 @@
 """The parts of a workload's training settings that follow from its code and its horizon, rather than from a key."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 ADAPTIVE_OPTIMISERS = ("adam", "adamw")

@@ -3,8 +3,6 @@
 `testbed.usercode` loads them. Guests import this module, so heavy imports are deferred.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """The user code of a run's spec, as a manifest."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from pathlib import Path

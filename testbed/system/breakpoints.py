@@ -1,7 +1,5 @@
 """What `breakpoint()` and `pdb.set_trace()` do in the processes that run user code, none of which has a terminal."""
 
-from __future__ import annotations
-
 import io
 import os
 import sys

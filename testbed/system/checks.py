@@ -1,7 +1,5 @@
 """Results of host requirement checks, and their formatting."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 from dataclasses import astuple, dataclass

@@ -1,7 +1,5 @@
 """Checks of the installed Python packages, and commands to install them."""
 
-from __future__ import annotations
-
 import os
 import platform
 import sys

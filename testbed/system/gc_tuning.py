@@ -1,7 +1,5 @@
 """Garbage collector tuning for simulations and reports, which allocate many long-lived objects."""
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Iterator
 from contextlib import contextmanager

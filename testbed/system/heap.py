@@ -1,7 +1,5 @@
 """Tuning of the heap, for objects that live as long as their process and for short-lived buffers."""
 
-from __future__ import annotations
-
 import gc
 import sys
 import weakref
@@ -9,9 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import cache
 from types import ModuleType
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
 _MAX_BUFFER_BYTES = 32 << 20
@@ -29,7 +25,7 @@ def build_frozen_heap() -> Iterator[None]:
         gc.enable()
 
 
-def cache_method(method: Callable[..., T]) -> Callable[..., T]:
+def cache_method[T](method: Callable[..., T]) -> Callable[..., T]:
     """Cache a bound method without a reference cycle, so that its object's arrays are freed at once."""
     reference: Any = weakref.WeakMethod(method)
     return cache(lambda *args, **kwargs: reference()(*args, **kwargs))  # noqa: PLW0108 - looked up at each call

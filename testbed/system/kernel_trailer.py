@@ -4,8 +4,6 @@ A kernel with `iomem.patch` can share more than 2 GiB with the host, and otherwi
 the same build without that patch. Its trailer holds the SHA-256 of the base, so that the runs of both are pooled.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -5,8 +5,6 @@ mini-batch, and faulting the pages back in accounts for 7% of the transformer's 
 as short-lived, and their new pages cost more than the arithmetic on them.
 """
 
-from __future__ import annotations
-
 import ctypes
 
 _M_TRIM_THRESHOLD, _M_TOP_PAD, _M_MMAP_THRESHOLD, _M_MMAP_MAX = -1, -2, -3, -4

@@ -1,10 +1,8 @@
 """Import of stock Mininet on current versions of Python.
 
-Mininet imports distutils only to compare two version numbers of Open vSwitch. Python 3.12 no longer has it, and
+Mininet imports distutils only to compare two version numbers of Open vSwitch. Python no longer has it, and
 setuptools' replacement is slow to import.
 """
-
-from __future__ import annotations
 
 import sys
 import types

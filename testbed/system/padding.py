@@ -4,8 +4,6 @@ The guest kernel recognises a mapping that has never been written, and sends fro
 data. Other kernels copy the zeros. Receivers discard them with MSG_TRUNC, which tcp(7) describes.
 """
 
-from __future__ import annotations
-
 import mmap
 
 ZEROS = memoryview(mmap.mmap(-1, 16 << 20, flags=mmap.MAP_PRIVATE, prot=mmap.PROT_READ))

@@ -1,7 +1,5 @@
 """pidfd system calls, which Python builds against old kernel headers (such as conda's) do not expose."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

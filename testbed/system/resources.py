@@ -1,7 +1,5 @@
 """Host resource queries: CPU count, available memory and container detection."""
 
-from __future__ import annotations
-
 import math
 import os
 import resource

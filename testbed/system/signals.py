@@ -1,7 +1,5 @@
 """Signal handling: uninterruptible sections and parent-death signals."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -1,7 +1,5 @@
 """The Slurm job that this process belongs to, for messages and plans. `testbed.runner.cluster.slurm_job` runs in it."""
 
-from __future__ import annotations
-
 import os
 import re
 

@@ -3,8 +3,6 @@
 System sleep needs no handling, because the monotonic clock excludes it.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager

@@ -3,8 +3,6 @@
 In a guest, a trap costs two context switches on the host, which is more than most system calls take.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ The owning process locks the file `owner` in each directory. The lock is release
 directory is orphaned, along with any resources that refer to it.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

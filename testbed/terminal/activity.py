@@ -3,8 +3,6 @@
 Like `testbed.terminal.progress`, this module must not import pandas or torch.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Mapping
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Rendering of algorithm descriptions and hyperparameters."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable

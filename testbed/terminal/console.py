@@ -1,14 +1,12 @@
 """Console output and configuration of the `testbed` logger."""
 
-from __future__ import annotations
-
 import logging
 import os
 import sys
 from collections.abc import Iterable, Sequence
 from enum import StrEnum
 from io import StringIO
-from typing import TYPE_CHECKING, Self, TypeAlias
+from typing import TYPE_CHECKING, Self
 
 from rich.console import Console, RenderableType
 from rich.table import Table
@@ -17,7 +15,7 @@ from rich.text import Text
 if TYPE_CHECKING:
     from rich.live import Live
 
-Block: TypeAlias = str | Table
+type Block = str | Table
 """A paragraph of plain text, or a table."""
 CONSOLE = Console()
 PLAIN_WIDTH = 100

@@ -1,7 +1,5 @@
 """The terminal's table of duration, traffic between sites and cost."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from rich.text import Text

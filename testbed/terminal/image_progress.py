@@ -1,7 +1,5 @@
 """Progress display for unpacking container images."""
 
-from __future__ import annotations
-
 from rich.console import Console
 
 from testbed.engines.images.image import prepare_image

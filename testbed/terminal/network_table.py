@@ -1,7 +1,5 @@
 """Tables of a network's sites and links, and its RTT and bandwidth matrices."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """The table of what each worker gets: its path to the server, and its step time."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass

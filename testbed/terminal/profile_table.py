@@ -1,7 +1,5 @@
 """Table of device profiles for `testbed profiles`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from itertools import groupby
 

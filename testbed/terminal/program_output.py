@@ -1,7 +1,5 @@
 """Output and exit status of the programs started by `testbed exec`."""
 
-from __future__ import annotations
-
 import signal
 import sys
 from collections.abc import Callable, Sequence

@@ -3,8 +3,6 @@
 This module is imported before runs start, so it must not import pandas or torch.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Unicode sparklines."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Progress of a command with several stages, on one line per stage."""
 
-from __future__ import annotations
-
 import time
 
 from rich.console import Console

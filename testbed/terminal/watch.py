@@ -3,8 +3,6 @@
 Like `testbed.terminal.progress`, this module must not import pandas or torch.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import time

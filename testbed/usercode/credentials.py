@@ -1,7 +1,5 @@
 """Recognition of credentials, and the placeholders and salted digests that stand for them. Guests import this."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

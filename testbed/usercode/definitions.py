@@ -1,7 +1,5 @@
 """The source of a class or function, and the values of the variables of the functions that enclose it."""
 
-from __future__ import annotations
-
 import ast
 import builtins
 import inspect
@@ -13,11 +11,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 from textwrap import dedent
 from types import FunctionType
-from typing import Any, TypeAlias
+from typing import Any
 
-Definition: TypeAlias = type | FunctionType
-_FunctionNode: TypeAlias = ast.FunctionDef | ast.AsyncFunctionDef
-_DefinitionNode: TypeAlias = ast.ClassDef | _FunctionNode
+Definition = type | FunctionType
+_FunctionNode = ast.FunctionDef | ast.AsyncFunctionDef
+_DefinitionNode = ast.ClassDef | _FunctionNode
 
 
 @dataclass(frozen=True)
@@ -79,7 +77,7 @@ def _iter_candidate_texts(value: Definition) -> Iterator[tuple[str, int | None]]
         yield "".join(linecache.getlines(code.co_filename, function.__globals__)), code.co_firstlineno
     with suppress(OSError, TypeError):
         yield "".join(inspect.findsource(value)[0]), None
-    # Before Python 3.13, nothing links a class without methods to its cell.
+    # Nothing links a class without methods to its notebook cell.
     for cell in _iter_cells():
         yield cell, None
 

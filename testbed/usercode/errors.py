@@ -1,7 +1,5 @@
 """Errors in user code, each as one line with its file, its line number and a fix."""
 
-from __future__ import annotations
-
 import difflib
 import traceback
 from collections.abc import Iterable

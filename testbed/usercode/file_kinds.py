@@ -1,7 +1,5 @@
 """Classification of files: the user's own or part of an environment or of results, and source code or data."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Discovery of the files that custom code references, and cheap change detection."""
 
-from __future__ import annotations
-
 import ast
 import os
 import shlex
@@ -21,7 +19,7 @@ def list_literals(name: str, source: bytes) -> list[str]:
                 nodes = ast.walk(ast.parse(source))
             return [node.value for node in nodes if isinstance(node, ast.Constant) and isinstance(node.value, str)]
         return shlex.split(source.decode(), comments=True) if name.endswith(".sh") else []
-    except (SyntaxError, ValueError, RecursionError):
+    except SyntaxError, ValueError, RecursionError:
         return []
 
 
@@ -29,7 +27,7 @@ def get_file_stamp(path: Path | str) -> str:
     """Return a string that changes whenever a file is written or replaced; empty if it does not exist."""
     try:
         status = os.stat(path)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
     return f"{status.st_size}-{status.st_mtime_ns}-{status.st_ctime_ns}"
 

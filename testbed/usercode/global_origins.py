@@ -1,7 +1,5 @@
 """Detection of the variables of a script or notebook that were taken from the environment."""
 
-from __future__ import annotations
-
 import ast
 import builtins
 import os

@@ -3,8 +3,6 @@
 The source holds a digest of each. The value reaches other processes in an environment variable named after the digest.
 """
 
-from __future__ import annotations
-
 import ast
 import os
 import re

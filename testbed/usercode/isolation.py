@@ -9,8 +9,6 @@ User modules are compiled from source, because bytecode misses an edit of equal 
 Two versions cannot be kept apart if both call a shared function that executes `import config` during training.
 """
 
-from __future__ import annotations
-
 import builtins
 import importlib
 import os

@@ -3,8 +3,6 @@
 A file can be edited during a command, so each process that computes for a run logs what it really loads.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterable

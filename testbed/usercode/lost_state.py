@@ -3,8 +3,6 @@
 The results are only used for warnings, so seeds and the uses of a global are matched by their spelling.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import symtable
@@ -12,13 +10,12 @@ import sys
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeAlias
 
 from testbed.usercode.definitions import iter_main_texts
 from testbed.usercode.manifest import Manifest
 from testbed.usercode.reference import Reference
 
-Variable: TypeAlias = tuple[str, ...]
+type Variable = tuple[str, ...]
 """A name, followed by attributes or constant keys."""
 _SEEDS_ALL = r"(\w+\.)*(seed_everything|set_seed)"
 _SEED_FUNCTIONS = {
@@ -151,5 +148,5 @@ def _list_sources(references: list[str]) -> list[Path]:
 def _parse(text: str | bytes) -> ast.Module:
     try:
         return ast.parse(text)
-    except (SyntaxError, ValueError):  # such as a notebook's cell that failed
+    except SyntaxError, ValueError:  # such as a notebook's cell that failed
         return ast.Module([], [])

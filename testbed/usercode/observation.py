@@ -5,8 +5,6 @@ executing user code, and an edit discards what the old version did. Guests never
 time.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os
@@ -17,14 +15,14 @@ from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 from types import FrameType
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
 from testbed.paths import PACKAGE, get_cache_dir
 from testbed.usercode.ast_digest import hash_file
 from testbed.usercode.file_references import SYSTEM_DIRS, get_file_stamp
 from testbed.usercode.search import is_library_path
 
-Kind: TypeAlias = Literal["import", "read", "write", "variable", "search_path"]
+type Kind = Literal["import", "read", "write", "variable", "search_path"]
 _IGNORED_DIRS = (*SYSTEM_DIRS, "/run/", "/usr/lib/", "/usr/share/")
 _ACCESS_EVENTS = ("open", "os.listdir", "os.scandir", "sqlite3.connect")
 _OWN_DIR = f"{PACKAGE}/usercode/"

@@ -1,7 +1,5 @@
 """Recording of the files that processes open: starting a monitor, labelling its events and reading its log."""
 
-from __future__ import annotations
-
 import builtins
 import io
 import json
@@ -145,7 +143,7 @@ def parse_events(log: bytes) -> list[OpenEvent]:
     for line in log.split(b"\n")[:-1]:
         try:
             events.append(OpenEvent(*json.loads(line)))
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             events.append(OpenEvent("", MISSED))
     return events
 

@@ -13,8 +13,6 @@ also miss Docker workers on `live`, and subprocesses that Yama's `ptrace_scope` 
 discovered files, and `env.json` has `"opens_recorded": false`.
 """
 
-from __future__ import annotations
-
 import ctypes
 import fcntl
 import json
@@ -98,7 +96,7 @@ def get_content_stamp(path: str) -> str:
     """Return a string that changes when a file is written or replaced, but not with its mode; empty if it is absent."""
     try:
         status = os.stat(path)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
     return f"{status.st_ino}-{status.st_size}-{status.st_mtime_ns}"
 
@@ -282,7 +280,7 @@ def _answer(listener: int, log: _EventLog) -> None:
         directory = _AT_FDCWD if directory_index is None else ctypes.c_int(args[directory_index]).value
         log.add(thread, str(kind), _read_path(thread, directory, args[path_index]))
         log.mark(STARTED)
-    except (PermissionError, OverflowError):
+    except PermissionError, OverflowError:
         log.mark(MISSED)
     finally:
         fcntl.ioctl(listener, _NOTIF_SEND, struct.pack("QqiI", call_id, 0, 0, _CONTINUE))

@@ -1,7 +1,5 @@
 """References to user code: `file.py`, `file.py:name` or `package.module:name`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Static scan of source files, which finds imports that did not run yet and files that native code reads."""
 
-from __future__ import annotations
-
 import ast
 import warnings
 from collections.abc import Iterator
@@ -28,7 +26,7 @@ def scan_source(source: bytes, is_script: bool = False) -> SourceScan:
     try:
         with warnings.catch_warnings(action="ignore"):
             tree = ast.parse(source)
-    except (SyntaxError, ValueError, RecursionError, MemoryError):
+    except SyntaxError, ValueError, RecursionError, MemoryError:
         return SourceScan()  # the error is reported when the code runs
     imports: list[str] = []
     literals: list[str] = []

@@ -1,7 +1,5 @@
 """The user's part of a traceback, and the debugger for errors in the checks that precede the runs."""
 
-from __future__ import annotations
-
 import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -5,8 +5,6 @@ its files. The exception is a module whose mere import would change an existing 
 a main guard. A confined trial import finds those.
 """
 
-from __future__ import annotations
-
 import io
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -14,7 +12,7 @@ from contextlib import contextmanager, redirect_stderr, redirect_stdout, suppres
 from contextvars import ContextVar
 from functools import partial
 from pathlib import Path
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from testbed.errors import UserError
 from testbed.system.breakpoints import skip_breakpoints
@@ -36,9 +34,6 @@ from testbed.usercode.observation import ignore_data_files
 from testbed.usercode.reference import Reference
 from testbed.usercode.workload_process import STATE, call_in_child
 
-P = ParamSpec("P")
-T = TypeVar("T")
-
 _GUARDS_IMPORTS = ContextVar("guards_imports", default=True)
 _trial_results: dict[tuple[str, ...], bool] = {}
 """Whether an import changed an existing file, by module and the digests of its sources."""
@@ -59,7 +54,7 @@ def guards_imports() -> bool:
     return _GUARDS_IMPORTS.get()
 
 
-def call_workload_code(names: Sequence[str], function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+def call_workload_code[**P, T](names: Sequence[str], function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Call one of the testbed's functions, which executes the references in `names`. Built-in names are ignored."""
     call = partial(function, *args, **kwargs)
     if any(map(is_code, names)):
@@ -67,14 +62,14 @@ def call_workload_code(names: Sequence[str], function: Callable[P, T], *args: P.
     return call_outside(call_unconfined, call)
 
 
-def call_model_code(names: Sequence[str], call: Callable[[], T], timeout: float) -> T:
+def call_model_code[T](names: Sequence[str], call: Callable[[], T], timeout: float) -> T:
     """Like `call_workload_code`, for a function that imports PyTorch, which would make later forks expensive."""
     if "torch" in sys.modules and not any(map(is_code, names)):
         return call()
     return call_with_timeout(names, call, timeout)
 
 
-def call_with_timeout(names: Sequence[str], call: Callable[[], T], timeout: float) -> T:
+def call_with_timeout[T](names: Sequence[str], call: Callable[[], T], timeout: float) -> T:
     """Like `call_workload_code`, but in the child even if all names are built in."""
     return call_outside(_delegate, names, call, timeout)
 
@@ -85,7 +80,7 @@ def is_code(name: str) -> bool:
     return bool(reference.module) or reference.source.endswith(".py")
 
 
-def _delegate(names: Sequence[str], call: Callable[[], T], timeout: float) -> T:
+def _delegate[T](names: Sequence[str], call: Callable[[], T], timeout: float) -> T:
     if STATE.ask_parent is not None:  # this is the child
         return _confine_if_needed(names, call)
     served = partial(_serve, names, call, guards_imports(), PROCESS.unconfined_files)
@@ -108,7 +103,7 @@ def _serve(
     return outcome, unconfined_files, PROCESS.refusal
 
 
-def _confine_if_needed(names: Iterable[str], call: Callable[[], T]) -> T:
+def _confine_if_needed[T](names: Iterable[str], call: Callable[[], T]) -> T:
     if needs_confinement(names):
         return call_confined(call)
     return call()

@@ -4,8 +4,6 @@ It is an ordinary interpreter with the hash seed of the runs. It lasts as long a
 imported once and a model's factory sees the globals that the loader has set.
 """
 
-from __future__ import annotations
-
 import atexit
 import getpass
 import logging
@@ -205,5 +203,5 @@ def raise_if_interrupted() -> None:
     if STATE.ask_parent is not None:
         try:
             STATE.ask_parent("confirm")
-        except (OSError, EOFError):
+        except OSError, EOFError:
             raise KeyboardInterrupt from None

@@ -1,7 +1,5 @@
 """The main module of the process that `workload_process.py` starts. Its streams and prompts are the parent's."""
 
-from __future__ import annotations
-
 import atexit
 import builtins
 import codecs
@@ -60,7 +58,7 @@ class _ParentStream(io.RawIOBase):
     def write(self, data: Any) -> int:
         try:
             self._ask_parent("write", self.name, self._decoder.decode(bytes(data)))
-        except (OSError, EOFError):  # the parent is waiting for this process to end
+        except OSError, EOFError:  # the parent is waiting for this process to end
             return os.write(self.fileno(), data)
         return len(data)
 
@@ -156,5 +154,5 @@ def serve(channel: socket.socket) -> None:
 if __name__ == "__main__":
     try:
         serve(socket.socket(fileno=int(sys.argv[1])))
-    except (KeyboardInterrupt, ConnectionError, EOFError):
+    except KeyboardInterrupt, ConnectionError, EOFError:
         sys.exit(EXIT_INTERRUPTED)

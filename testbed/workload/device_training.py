@@ -3,8 +3,6 @@
 On a GPU, the model and each vector of the state cross to the device once and return once, however many steps there are.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Features in raw units, and the scores of a regression model that ignores its features."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from testbed.spec.run import Workload

@@ -1,7 +1,5 @@
 """The memory that a process needs to train and evaluate a model, apart from the trainable parameters."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable

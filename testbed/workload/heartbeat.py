@@ -4,8 +4,6 @@ Every step and every part of an evaluation begins by reading a batch, so `BatchR
 sends them as its clock advances.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

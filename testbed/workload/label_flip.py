@@ -1,7 +1,5 @@
 """Label flipping, the data poisoning attack that `workload.flip_labels` selects."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Mapping
 from typing import Any

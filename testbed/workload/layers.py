@@ -3,8 +3,6 @@
 Like layouts, they are cached on disk, and a subprocess traces the model on a cache miss.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from dataclasses import replace

@@ -4,8 +4,6 @@ Layouts are cached on disk so that shared memory can be allocated and a guest bo
 imported. On a cache miss, a subprocess builds the model. Frozen parameters are not part of the vector.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import math

@@ -1,7 +1,5 @@
 """Warnings about state that a loader would share with a plain script, but does not share between processes."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Iterator
 from contextlib import redirect_stdout

@@ -1,7 +1,5 @@
 """Metrics that need the predictions for the whole test set, such as the AUC."""
 
-from __future__ import annotations
-
 import math
 import warnings
 from collections.abc import Callable, Sequence
@@ -80,7 +78,7 @@ class TestOutputs:
             raise MetricError(format_call_error(name, "computing the metric", error)) from error
         try:
             return float(value)
-        except (TypeError, ValueError, RuntimeError):
+        except TypeError, ValueError, RuntimeError:
             raise MetricError(f"{name}: returns {describe_type(value)}; expected a single number") from None
 
     def _call(self, function: Callable[..., Any], rows: Array | None) -> Any:

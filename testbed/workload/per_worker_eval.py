@@ -4,8 +4,6 @@ Test samples are stratified by label, or by group for natural partitions. A work
 scores, weighted by the distribution of its training samples.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass

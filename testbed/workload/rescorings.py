@@ -1,7 +1,5 @@
 """The revisions of scoring, and what the earlier ones did wrong. A dry run finds what applies to a workload."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 SCORING_REVISION = 6

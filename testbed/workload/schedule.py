@@ -3,8 +3,6 @@
 A PyTorch scheduler adds a further factor; see `testbed.workload.torch_optim.scheduler`.
 """
 
-from __future__ import annotations
-
 import math
 from typing import NamedTuple
 

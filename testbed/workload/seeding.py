@@ -1,7 +1,5 @@
 """Seeding of the global RNGs that user code draws from, for example in dropout layers and transforms."""
 
-from __future__ import annotations
-
 import os
 import random
 import sys
@@ -87,7 +85,7 @@ def list_changed_rngs(seed: int) -> tuple[str, ...]:
     changed = []
     if random.getstate() != random.Random(seed).getstate():
         changed.append("random")
-    if not all(map(np.array_equal, np.random.get_state(), np.random.RandomState(seed).get_state())):
+    if not all(map(np.array_equal, np.random.get_state(), np.random.RandomState(seed).get_state(), strict=True)):
         changed.append("numpy")
     if torch := sys.modules.get("torch"):
         unused = torch.Generator().manual_seed(torch.initial_seed())

@@ -1,7 +1,5 @@
 """Model of a worker's compute time per mini-batch."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator
 from itertools import cycle

@@ -1,7 +1,5 @@
 """The prediction task of a workload, as its labels and settings imply, and the score of a trivial model."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

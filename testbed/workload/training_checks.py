@@ -1,7 +1,5 @@
 """The cached trial of a workload's optimiser and Lightning hooks. This process does not import PyTorch."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

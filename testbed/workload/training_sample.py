@@ -1,7 +1,5 @@
 """The fixed sample of all workers' training data on which `train_loss` and `train_accuracy` are computed."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ Selecting hyperparameters on the test set would bias the reported scores, so tun
 loader's validation split or, if it has none, on held-out training samples.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The browser that all tests share: Chromium, or Firefox if `TEST_BROWSER=firefox` (see docs/testing.md)."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from functools import cache

@@ -1,7 +1,5 @@
 """A browser page of a given width that records errors."""
 
-from __future__ import annotations
-
 from playwright.sync_api import Browser, Page
 
 LAPTOP, PHONE = 1366, 390

@@ -1,7 +1,5 @@
 """Every curve and label of the report and the dashboard can be read, in both colour schemes and at any width."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

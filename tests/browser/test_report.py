@@ -1,7 +1,5 @@
 """Tests for the HTML report in Chromium, at laptop and phone widths."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the pages of `testbed serve` in Chromium, at laptop and phone widths."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The Dockerfile's base image, built locally if it cannot be pulled."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

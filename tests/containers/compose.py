@@ -1,7 +1,5 @@
 """A current Docker Compose client. Debian 12 packages only the retired Compose 1."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess
@@ -38,7 +36,7 @@ def is_current(command: tuple[str, ...]) -> bool:
     """Return whether `command` runs Compose 2 or later. conda-forge's build reports its version as `dev`."""
     try:
         result = _run([*command, "version", "--short"], timeout=30)
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return False
     major = re.match(r"v?(\d+)\.", result.stdout)
     return major is None or int(major[1]) >= OLDEST_MAJOR

@@ -1,7 +1,5 @@
 """Fixtures for container tests: a Docker daemon and the project's image."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Access to a running Docker daemon, with a temporary one as fallback."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

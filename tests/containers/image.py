@@ -1,7 +1,5 @@
 """The project's image. `python -m tests.containers.image` builds it ahead of the tests, which reuse its layers."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from pathlib import Path

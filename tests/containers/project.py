@@ -1,7 +1,5 @@
 """A copy of the project with a given owner, for running `docker compose`."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

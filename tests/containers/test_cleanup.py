@@ -1,7 +1,5 @@
 """Tests of container cleanup after killed runs and with unresponsive daemons."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

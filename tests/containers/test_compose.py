@@ -1,7 +1,5 @@
 """Tests of the Compose services: a virtual run, the report server and the notebook, all unprivileged."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Tests of loading image archives into Docker and unpacking images from it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of containerised live workers: resource limits, capabilities and cleanup."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import threading

@@ -4,8 +4,6 @@ A build cannot read host directories. The pip settings are therefore forwarded, 
 served over the loopback interface, which the build shares.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A minimal Debian system in a directory, in which commands run as an ordinary user."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

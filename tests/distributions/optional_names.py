@@ -6,8 +6,6 @@ CPython omits a function or constant if the C headers that it was built with do 
 the standard library, so that it runs on any interpreter.
 """
 
-from __future__ import annotations
-
 import ast
 import importlib
 import json

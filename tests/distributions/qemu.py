@@ -4,8 +4,6 @@ Its clock counts instructions and skips idle time, so the load of the host canno
 while it waits for a device, which is why all files are in the initramfs.
 """
 
-from __future__ import annotations
-
 import base64
 import io
 import os

@@ -6,8 +6,6 @@ Without FILE_LIST, execute the run on the live engine. With it, execute the run 
 files that the live engine needs.
 """
 
-from __future__ import annotations
-
 import importlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Tests on conda-forge's Pythons, which are built against old C headers and lack many optional names."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -4,8 +4,6 @@ The hosts are network namespaces in real time. From version 3.16, a sender that 
 call, which would stop a guest's virtual time.
 """
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 import sys

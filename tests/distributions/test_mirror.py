@@ -1,7 +1,5 @@
 """Tests of downloads from the machine's Debian mirror."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 

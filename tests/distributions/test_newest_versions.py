@@ -3,8 +3,6 @@
 Another project's release can fail this test, so `.ci/run` must not include it.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Tests of the live engine on Debian's stock kernel, without root and with netem, a link event and a tunnel module."""
 
-from __future__ import annotations
-
 import json
 import os
 import platform

@@ -1,7 +1,5 @@
 """Tests of the files that `make dist` writes, and of the Linux wheel on a bare Debian 13."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

@@ -1,7 +1,5 @@
 """Tests of cluster runs: reproducibility, worker loss, interrupts and version mismatches."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests of the examples in experiments/programs/."""
 
-from __future__ import annotations
-
 import json
 import re
 from itertools import groupby

@@ -1,7 +1,5 @@
 """Tests of the `lora` template. They need the `huggingface` extra, and download a model of 90 MB."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

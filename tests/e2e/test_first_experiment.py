@@ -1,7 +1,5 @@
 """The tutorial, from its CSV files to the notebook and the compiled page."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

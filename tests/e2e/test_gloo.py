@@ -3,8 +3,6 @@
 The model is too small to be pipelined, so both send whole shards in lock step.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests of the wheel, installed into a fresh environment and used outside the checkout."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

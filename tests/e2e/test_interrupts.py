@@ -1,7 +1,5 @@
 """Tests of timeouts and interrupts, including cleanup and resumption."""
 
-from __future__ import annotations
-
 import dataclasses
 import multiprocessing
 import os

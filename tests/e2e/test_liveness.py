@@ -1,7 +1,5 @@
 """Liveness tests: asynchronous algorithms must not deadlock over thousands of steps with random timing."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.heterogeneous import assert_progress

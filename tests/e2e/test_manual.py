@@ -1,7 +1,5 @@
 """Tests that run the commands and scripts on each page of the manual in order, in an empty directory."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

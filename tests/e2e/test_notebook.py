@@ -1,7 +1,5 @@
 """Tests of the analysis notebook, using the results of a small experiment."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that the configured step times apply to unmodified PyTorch programs."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that a finished run is preserved byte for byte if its rerun fails or is killed."""
 
-from __future__ import annotations
-
 import html
 import json
 import os

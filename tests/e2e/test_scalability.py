@@ -1,7 +1,5 @@
 """Scalability tests of large inputs under resource limits. CPU time limits have about a tenfold margin."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

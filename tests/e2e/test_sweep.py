@@ -1,7 +1,5 @@
 """Test that interrupting and resuming a sweep does not change its results."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Test of `testbed watch` with two watchers, one of which is interrupted."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Fixtures for live tests, which require permission to create network namespaces."""
 
-from __future__ import annotations
-
 import pytest
 
 from testbed.engines.live.checks import check_requirements

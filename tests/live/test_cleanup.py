@@ -1,7 +1,5 @@
 """Tests of failure reporting and cleanup when the processes of a live run are killed."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator

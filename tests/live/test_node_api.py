@@ -1,7 +1,5 @@
 """Tests of the compression API on the live engine."""
 
-from __future__ import annotations
-
 import dataclasses
 from pathlib import Path
 

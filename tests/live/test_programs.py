@@ -1,7 +1,5 @@
 """Tests of user programs on the live engine: overlap of computation and communication, outages and NAT."""
 
-from __future__ import annotations
-
 import statistics
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests of complete live runs: training results and fidelity records."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reference cases, defined as overrides of one short experiment. Rename a case whenever you change it."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from functools import cache

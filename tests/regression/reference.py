@@ -1,7 +1,5 @@
 """Run the reference cases, summarise their output, and compare it with `reference.json`."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections import defaultdict

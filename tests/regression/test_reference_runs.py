@@ -1,7 +1,5 @@
 """Tests that results do not change unless a component's revision is incremented."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests of stale run detection after revision increments and refactoring, and with legacy digests."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

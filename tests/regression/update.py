@@ -1,7 +1,5 @@
 """Update the reference runs. Nothing is written if results changed without a new revision."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

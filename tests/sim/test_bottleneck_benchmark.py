@@ -1,7 +1,5 @@
 """A sample of `benchmarks/bottlenecks.py`, which relaxes every cause of a random experiment."""
 
-from __future__ import annotations
-
 import importlib
 import math
 from pathlib import Path

@@ -1,7 +1,5 @@
 """No default decides a comparison: the weighting, the time limit, the length of a round or the step of a batch."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import numpy as np

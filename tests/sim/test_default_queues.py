@@ -1,7 +1,5 @@
 """Default queues hold the bandwidth-delay product of the paths that cross them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from random import Random

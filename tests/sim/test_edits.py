@@ -1,7 +1,5 @@
 """After any sequence of edits, every output equals that of the same file in an empty directory."""
 
-from __future__ import annotations
-
 import os
 import random
 import re

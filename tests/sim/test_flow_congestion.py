@@ -1,7 +1,5 @@
 """Shared queues and CUBIC's early growth in the flow model, and the stored results that depend on them."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

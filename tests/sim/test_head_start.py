@@ -1,7 +1,5 @@
 """A head start is named if, and only if, the initial download takes much of a time to target."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

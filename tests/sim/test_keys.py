@@ -1,7 +1,5 @@
 """Every key of an experiment either changes a run or is reported as ineffective."""
 
-from __future__ import annotations
-
 import html
 import logging
 from functools import cache, partial

@@ -1,7 +1,5 @@
 """Tests of the keys `ecmp` and `ecn` that need no guest: tables, simulated paths, warnings and errors."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from functools import partial

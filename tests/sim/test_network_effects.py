@@ -3,8 +3,6 @@
 The evidence is the counters of the ports. The control sends nothing, so its counters hold only the cross traffic.
 """
 
-from __future__ import annotations
-
 import os
 import random
 from functools import partial

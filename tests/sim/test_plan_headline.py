@@ -1,7 +1,5 @@
 """A plan's headline is never beaten by the estimate for DDP in its own table."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

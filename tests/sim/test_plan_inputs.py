@@ -1,7 +1,5 @@
 """Windows, estimates for DDP, prices per site and GPU profiles in plans, against arithmetic."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

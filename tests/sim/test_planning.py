@@ -1,7 +1,5 @@
 """Step times without a dataset, and durations and costs, against arithmetic."""
 
-from __future__ import annotations
-
 import math
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What the answer of simulated experiments says about tuning and about sites that train alone."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

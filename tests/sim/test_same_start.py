@@ -1,7 +1,5 @@
 """No built-in algorithm downloads the initial model, and its workers train as if they had."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -1,7 +1,5 @@
 """A queue that is small for its path is named if, and only if, enlarging it saves much time."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

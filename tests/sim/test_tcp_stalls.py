@@ -1,7 +1,5 @@
 """A stalled TCP connection is named, and a transfer that is slow for another reason is not."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Experiments without a target, from the file to every output."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

@@ -3,8 +3,6 @@
 Usage: block_syscall.py NUMBER PROGRAM [ARG...]
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

@@ -4,8 +4,6 @@ Commands are forked from a server with preloaded modules, and share the sim engi
 notebook do. This saves 3 to 10 seconds of imports each. Start `python -m testbed` to test the start-up itself.
 """
 
-from __future__ import annotations
-
 import atexit
 import gc
 import importlib

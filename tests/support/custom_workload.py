@@ -1,7 +1,5 @@
 """User code in the styles that people bring, and helpers that run it in this process."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

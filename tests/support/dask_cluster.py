@@ -1,7 +1,5 @@
 """A Dask cluster on the loopback interface, and a `testbed run` client for it."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -3,8 +3,6 @@
 A score is drawn as an accuracy, and a loss is one minus it. Scores are multiples of 1/256, so their sums are exact.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 from random import Random

@@ -3,8 +3,6 @@
 The numbers of each row come from the reference. `test_reference_answer.py` checks that a `Comparison` has the same.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import cache
 

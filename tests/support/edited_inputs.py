@@ -1,7 +1,5 @@
 """A project with one input of each kind, and its own copy of the testbed, whose built-in algorithms it edits."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A tiny experiment file that a test edits and runs repeatedly."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from pathlib import Path
 from unittest.mock import patch

@@ -1,7 +1,5 @@
 """The time of one all-to-all exchange on a network given as YAML text."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import NamedTuple
 

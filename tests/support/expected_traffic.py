@@ -1,11 +1,9 @@
 """Expected traffic of each algorithm. B is the model size in bytes and N the number of workers."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
-from typing import Any, TypeAlias
+from typing import Any
 
 MAX_HEADER_BYTES = 400
 EXCHANGE_TAGS = ("\0ask", "\0answer", "\0early", "\0holds")
@@ -31,7 +29,7 @@ class Traffic:
         return vectors
 
 
-Rule: TypeAlias = Callable[[Traffic], None]
+type Rule = Callable[[Traffic], None]
 
 
 def assert_expected_traffic(name: str, messages: Iterable[Row], notes: Iterable[Row], model: int, workers: int) -> None:

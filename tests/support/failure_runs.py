@@ -1,7 +1,5 @@
 """Synthetic runs with failures, whose timing is easy to derive by hand."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from testbed.record.run_dir import RunDir

@@ -1,7 +1,5 @@
 """A web server on the loopback interface, whose mirrors fail in different ways."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Factory for in-memory results."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Seeded `network` sections that are valid, but hard to measure."""
 
-from __future__ import annotations
-
 import math
 from random import Random
 from typing import Any

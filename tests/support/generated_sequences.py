@@ -1,7 +1,5 @@
 """Generator of correct workloads with a label per token, which vary the padding, the shift and the class axis."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Generator of small PyTorch workloads, each with the source that a user would write and a plain reference."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 from pathlib import Path

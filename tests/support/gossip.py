@@ -1,7 +1,5 @@
 """Helpers for testing gossip averaging in isolation from optimisation."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

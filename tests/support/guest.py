@@ -1,7 +1,5 @@
 """Helpers for running scripts in a guest and comparing emulated runs."""
 
-from __future__ import annotations
-
 import json
 import os
 import select

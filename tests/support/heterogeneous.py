@@ -1,7 +1,5 @@
 """Helpers for running any algorithm on heterogeneous workers and links."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

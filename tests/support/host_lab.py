@@ -4,8 +4,6 @@ Each host has its own address, name, monotonic clock, home and copy of the proje
 The hosts share a PID namespace, so that a process which outlives its command can be found.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import signal

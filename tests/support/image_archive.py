@@ -1,7 +1,5 @@
 """Builders for container images in the `docker save` and OCI formats."""
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import io

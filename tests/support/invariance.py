@@ -3,8 +3,6 @@
 `INVARIANCE_SCENARIOS=200` or `INVARIANCE_SCENARIOS=200-300` selects other seeds than the sample that the tests use.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from itertools import combinations

@@ -1,7 +1,5 @@
 """A small live run. Its links have no latency, because the host kernel may lack netem."""
 
-from __future__ import annotations
-
 import dataclasses
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A run whose TMPDIR is too long for Unix sockets."""
 
-from __future__ import annotations
-
 import tempfile
 from pathlib import Path
 

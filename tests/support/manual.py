@@ -9,8 +9,6 @@ A block that starts with a comment such as `# net.yaml` defines that file. An HT
 A `diff` block edits the file in its first line, such as `--- mine.py`. Lines of `@@` separate its hunks.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Selection of the cases of a parametrised test that `make test` runs."""
 
-from __future__ import annotations
-
 import platform
 from collections.abc import Container, Iterable
 

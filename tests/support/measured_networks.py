@@ -1,7 +1,5 @@
 """Generated networks, which are measured through ssh in a guest and then compared with their measured files."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Simulations in which a model's transfer is much shorter than a step, or several times longer."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

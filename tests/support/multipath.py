@@ -1,7 +1,5 @@
 """Networks with several equally short paths from host h1 at site a to host h2 at site b."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from testbed.spec.network.topology import Topology, parse_topology

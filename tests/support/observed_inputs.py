@@ -1,7 +1,5 @@
 """A project whose algorithm waits for a time that variables and the names in directories decide."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from testbed.record.run_dir import RunDir

@@ -1,7 +1,5 @@
 """Small projects whose runs open files in ways that no scan can predict."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A small transformer with the optimisers that people bring, and plain PyTorch loops that train it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import torch

@@ -1,7 +1,5 @@
 """Helpers for killing commands mid-run and detecting leaked resources."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

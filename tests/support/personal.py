@@ -1,7 +1,5 @@
 """A personalised algorithm that saves every model that it submits, and a plain loop that scores those models."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

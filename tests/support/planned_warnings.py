@@ -1,7 +1,5 @@
 """The warnings that `testbed run` and `testbed check` give before training."""
 
-from __future__ import annotations
-
 from testbed.analysis.preview import PlannedComparison
 from testbed.record.caveat import select_caveats
 from testbed.runner.validation.settings_checks import find_settings_caveats, preview_caveats

@@ -1,7 +1,5 @@
 """A real Slurm cluster of two nodes in its own namespaces, and an ordinary user on its login node. It needs root."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

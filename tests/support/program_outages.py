@@ -1,7 +1,5 @@
 """An experiment in which programs meet every kind of outage and NAT."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The comparison of the default experiment's runs with their published summary."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from pathlib import Path
 

@@ -4,8 +4,6 @@
 and writes the first worker's model after every step to `models.npz`. It uses no code of the testbed.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Quadratic objective with exact gradients: f_i(x) = 1/2 (x - b_i)^T A_i (x - b_i), where A_i is diagonal."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import numpy as np

@@ -3,8 +3,6 @@
 `FAILURE_SCHEDULES=1000` or `FAILURE_SCHEDULES=200-300` selects other seeds than the sample that the tests use.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import math
 import os

@@ -3,8 +3,6 @@
 Scores are accuracies here, so that higher is always better.
 """
 
-from __future__ import annotations
-
 import math
 from decimal import ROUND_DOWN, Context, Decimal
 from functools import cached_property

@@ -3,8 +3,6 @@
 A check receives the reference's answer and the groups of its pattern.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable

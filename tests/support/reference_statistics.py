@@ -1,7 +1,5 @@
 """The intervals of the manual, computed from SciPy's distributions and without the testbed's code."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from functools import cache

@@ -1,7 +1,5 @@
 """Factories for synthetic results whose statistics are easy to derive analytically."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any

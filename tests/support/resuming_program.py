@@ -1,7 +1,5 @@
 """Programs that resume from any checkpoint that they can find."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

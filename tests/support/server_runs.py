@@ -1,7 +1,5 @@
 """Helper that simulates a parameter server algorithm for a minimum number of model versions."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any

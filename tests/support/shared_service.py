@@ -1,7 +1,5 @@
 """A compute service that outlives its engine, because starting it costs a quarter of a short emulated run."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Runs whose models are slow or hang, on a wall clock that they can advance."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

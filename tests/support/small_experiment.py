@@ -1,7 +1,5 @@
 """A minimal experiment file and algorithm catalogue for tests of the parser."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path

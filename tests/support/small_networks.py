@@ -1,7 +1,5 @@
 """Small networks for emulation tests."""
 
-from __future__ import annotations
-
 from testbed.network.model import Channel, Link, Network, Site
 
 

@@ -1,7 +1,5 @@
 """Factories for short test runs with three workers on the digits dataset."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Sequence
 from pathlib import Path

@@ -3,8 +3,6 @@
 The account, keys and configuration exist only in the guest's memory.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -4,8 +4,6 @@ It imitates what makes code fail on a GPU only: devices cannot be mixed, NumPy c
 transfer copies, the generator exists only once CUDA has started, and an RNN can move its weights.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """Helper that runs the results server in a background thread."""
 
-from __future__ import annotations
-
 import threading
 import time
 import urllib.request

@@ -1,7 +1,5 @@
 """Tests of the Docker build's inputs and the choice of a Compose client, without a daemon."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

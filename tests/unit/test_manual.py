@@ -1,7 +1,5 @@
 """Tests that the examples, commands, keys, columns and links in README.md and docs/ match the code."""
 
-from __future__ import annotations
-
 import re
 import runpy
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests of the generated documentation site."""
 
-from __future__ import annotations
-
 import re
 import runpy
 import shutil

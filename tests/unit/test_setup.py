@@ -1,7 +1,5 @@
 """Tests of the setup scripts: idempotence and error messages."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Tests of the progress display of set-up: its estimates, and build.sh in a pseudo-terminal."""
 
-from __future__ import annotations
-
 import os
 import re
 import select

@@ -1,7 +1,5 @@
 """Tests of how set-up chooses Python and excludes other set-ups, on a machine of stand-in interpreters."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Tests that the changelog explains every revision that an upgrade from a recent release brings."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """Tests of the GitHub Actions workflow."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

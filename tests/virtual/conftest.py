@@ -1,7 +1,5 @@
 """Fixtures for tests that boot a guest kernel."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from functools import cache

@@ -1,7 +1,5 @@
 """End-to-end tests for `testbed advise`."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

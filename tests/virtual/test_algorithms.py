@@ -1,7 +1,5 @@
 """Convergence and traffic of every algorithm with eight workers over real TCP."""
 
-from __future__ import annotations
-
 import dataclasses
 from pathlib import Path
 

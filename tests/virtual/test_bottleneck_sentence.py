@@ -1,7 +1,5 @@
 """The bottleneck on records of Linux's TCP, in which nodes take time to react."""
 
-from __future__ import annotations
-
 import pytest
 
 from testbed.analysis.comparison import Comparison

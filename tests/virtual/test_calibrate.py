@@ -1,7 +1,5 @@
 """End-to-end tests for `testbed calibrate`."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from subprocess import CompletedProcess

@@ -1,7 +1,5 @@
 """Tests of `testbed run --pcap`, with tshark as the reader."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Tests that a caveat raised in a guest is stored with its run."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for arrival times and drops when a port with queued packets is reconfigured."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import asdict, replace

@@ -1,7 +1,5 @@
 """Tests for link changes during transfers, on both engines."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pandas as pd

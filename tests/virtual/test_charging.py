@@ -1,7 +1,5 @@
 """Tests of the compute time that programs are charged."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests for cleanup after signals and for orphan detection inside a guest."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 

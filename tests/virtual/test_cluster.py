@@ -1,7 +1,5 @@
 """Tests that guests on a cluster are pinned to distinct cores and reproduce local results."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for payload sizes and compression costs over real sockets, and for the related warnings."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests for programs and workers in container images."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What controllers do to links: replacing their shaping, metering their traffic, and routing around them."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests that an algorithm's own NumPy code gives the same bits on both engines, whatever the CPU offers beyond AVX2."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

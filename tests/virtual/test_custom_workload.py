@@ -1,7 +1,5 @@
 """End-to-end test of a custom workload, its saved model and the files of a custom algorithm."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The main job: experiments/default.yaml through the command line, with one seed and a short horizon."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Generated transfer experiments take as long on the virtual engine as the sim engine and theory predict."""
 
-from __future__ import annotations
-
 import pytest
 
 from testbed.tools.calibrate.differential import generate_case

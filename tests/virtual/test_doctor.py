@@ -1,7 +1,5 @@
 """Tests for the guest boot check and throughput benchmark of `testbed doctor`."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

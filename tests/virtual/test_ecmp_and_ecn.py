@@ -10,8 +10,6 @@
     reno        30 kB  81%          36 kB
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from pathlib import Path

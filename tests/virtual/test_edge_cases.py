@@ -1,7 +1,5 @@
 """Edge cases of the node API, run on both the sim and the virtual engine."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import numpy as np

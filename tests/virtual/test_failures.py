@@ -1,7 +1,5 @@
 """Tests that failed runs are detected promptly, record their cause and leak no resources."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import os

@@ -1,7 +1,5 @@
 """Tests that shared padding, batched system calls and cached probes do not change what a run observes."""
 
-from __future__ import annotations
-
 import errno
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that the first emulated run builds the guest kernel."""
 
-from __future__ import annotations
-
 import io
 import json
 

@@ -1,7 +1,5 @@
 """Tests of the GPU that timing-only programs are charged on. Expected values follow from the sizes of the tensors."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Backpressure from a host's own port, limits per connection and per host, and the MTU, on both engines."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.exchange import make_pair, run_exchange

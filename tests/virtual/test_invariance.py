@@ -1,7 +1,5 @@
 """Changes to a scenario that must not alter the results of the core algorithms over real TCP."""
 
-from __future__ import annotations
-
 import statistics
 from dataclasses import replace
 

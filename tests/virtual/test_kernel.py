@@ -1,7 +1,5 @@
 """Tests for the patched behaviour of the guest kernel."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests of shared memory beyond 2 and 4 GiB. The files are sparse, so they need little memory."""
 
-from __future__ import annotations
-
 import os
 import select
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Tests that a run that advances is not stopped by default, and that a stopped run keeps its results."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

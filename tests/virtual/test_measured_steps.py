@@ -1,7 +1,5 @@
 """Tests for measured step times, where virtual time advances by the host's compute time."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pandas as pd

@@ -1,7 +1,5 @@
 """The fixed cost of a message on every engine, with times derived from the links (20 ms between any two workers)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

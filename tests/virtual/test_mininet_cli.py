@@ -1,7 +1,5 @@
 """Tests of `testbed mininet` with real commands on a script's network."""
 
-from __future__ import annotations
-
 import os
 import pty
 import re

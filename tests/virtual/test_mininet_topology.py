@@ -1,7 +1,5 @@
 """Tests that an imported Mininet topology is emulated with the delays and bandwidths of its links."""
 
-from __future__ import annotations
-
 import json
 import runpy
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Tests that emulated networks match their specification."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The check before training passes valid networks, and fails those that are shaped wrongly."""
 
-from __future__ import annotations
-
 import json
 import os
 from dataclasses import replace

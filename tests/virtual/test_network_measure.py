@@ -1,7 +1,5 @@
 """`testbed network measure` on hosts that run sshd and iperf3 in a guest, under an unprivileged account."""
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for the node API on the virtual and sim engines."""
 
-from __future__ import annotations
-
 import dataclasses
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Observing a run does not change it, and code that waits for the clock still finishes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pandas as pd

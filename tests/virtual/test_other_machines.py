@@ -1,7 +1,5 @@
 """Tests of hosts and networks on which a guest or its network check used to fail."""
 
-from __future__ import annotations
-
 import json
 import sysconfig
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for the silent loss of a host."""
 
-from __future__ import annotations
-
 import pytest
 
 from testbed.engines.mininet.sdn.checks import check_sdn_dependencies

@@ -1,7 +1,5 @@
 """Tests for emulating a large payload with a small model, by padding and by scaling payload and bandwidth."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that background traffic and failures apply to programs."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that the hosts of `testbed exec` behave like separate machines."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

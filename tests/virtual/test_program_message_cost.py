@@ -1,7 +1,5 @@
 """The fixed cost of a message for unmodified programs, with times derived from the network."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import sys

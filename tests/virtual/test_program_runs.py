@@ -1,7 +1,5 @@
 """Tests for custom programs as runs of an experiment."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The time at which programs start depends on the seed, and on nothing that happens in the guest before."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

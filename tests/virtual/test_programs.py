@@ -1,7 +1,5 @@
 """Tests for running unmodified programs with `testbed exec`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that a guest's progress updates agree with its final records."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pandas as pd

@@ -3,8 +3,6 @@
 The reference runs allow 2% and are too short to amplify a shift of microseconds, which can move these points by more.
 """
 
-from __future__ import annotations
-
 import importlib
 import shutil
 from types import ModuleType

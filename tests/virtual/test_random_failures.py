@@ -1,7 +1,5 @@
 """Algorithms under random failure schedules, over real TCP."""
 
-from __future__ import annotations
-
 import pytest
 
 from testbed.record.tables import read_rows

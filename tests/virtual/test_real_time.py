@@ -1,7 +1,5 @@
 """Comparison of the live and virtual engines, using guests with real and virtual time."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

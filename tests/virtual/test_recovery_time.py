@@ -1,7 +1,5 @@
 """Recovery times against arithmetic, on both engines."""
 
-from __future__ import annotations
-
 import pytest
 
 import testbed as tb

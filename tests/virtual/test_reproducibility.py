@@ -1,7 +1,5 @@
 """Tests that runs are bitwise reproducible regardless of host load."""
 
-from __future__ import annotations
-
 import dataclasses
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The paced ring on Linux's TCP, in a star whose data and ACKs share queues of one bandwidth-delay product."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pandas as pd

@@ -1,7 +1,5 @@
 """Tests for round and sample limits on the virtual engine."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests for the correctness and consistency of results recorded by the virtual engine."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

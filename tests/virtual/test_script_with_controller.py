@@ -1,7 +1,5 @@
 """A Mininet script and its controller run together, as in the project's directory under `ryu-manager`."""
 
-from __future__ import annotations
-
 import base64
 from pathlib import Path
 

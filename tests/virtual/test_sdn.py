@@ -1,7 +1,5 @@
 """Tests for SDN forwarding with loops and link failures."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests for guest sizing and the reporting of exhausted resources."""
 
-from __future__ import annotations
-
 import json
 import sys
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Plants a made-up marker in every channel for private values, and searches every output for it."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import os

@@ -1,7 +1,5 @@
 """Tests for parallel TCP streams on loss-limited links."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that the output of `testbed network show --tc`, run by the real tc, gives the testbed's qdiscs."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

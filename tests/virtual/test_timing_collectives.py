@@ -1,7 +1,5 @@
 """Tests of collectives in timing-only runs on hosts with two GPUs. The program asserts their values itself."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests of timing-only programs. Expected values follow from the sizes of the tensors."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """End-to-end coverage of every topology key, from emulation to the report and figures."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for cross traffic on both engines."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from statistics import median
 

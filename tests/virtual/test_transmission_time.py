@@ -1,7 +1,5 @@
 """The time of a lone message on a slow path, against bounds that follow from the frames on the wire."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Tests for users' Ryu applications on real switches."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """`what_if` confirms BBR with Linux's own implementation."""
 
-from __future__ import annotations
-
 import pytest
 
 import testbed as tb

@@ -8,8 +8,6 @@ whole process tree includes the testbed's network, evaluations and report. The p
 medians of the repeats. With --together, they share one core, so that other load on the machine affects all equally.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

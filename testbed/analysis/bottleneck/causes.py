@@ -1,10 +1,8 @@
 """The causes to which the time of a run is attributed."""
 
-from __future__ import annotations
+from typing import Literal, NamedTuple
 
-from typing import Literal, NamedTuple, TypeAlias
-
-Cause: TypeAlias = Literal[
+type Cause = Literal[
     "compute", "samples", "straggler", "data", "stage", "peer", "bandwidth", "latency", "loss", "buffer", "connection",
     "host", "message", "encrypt", "compress", "aggregate", "timeout", "idle", "transfers", "network",
     "failure", "overlap", "ambiguous", "queue",

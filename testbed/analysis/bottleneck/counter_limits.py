@@ -1,7 +1,5 @@
 """Attribution of a wait from port counters alone, for programs and for messages that never arrived."""
 
-from __future__ import annotations
-
 from functools import cached_property
 from itertools import pairwise
 

@@ -4,8 +4,6 @@ It shows in one of three ways. Workers take fewer steps. They keep computing whi
 continue, but the loss stagnates until a worker returns with its data.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections.abc import Callable

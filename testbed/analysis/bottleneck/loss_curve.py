@@ -1,7 +1,5 @@
 """What the test loss of a run says about the value of its steps and of the time in which a host was down."""
 
-from __future__ import annotations
-
 import math
 
 import numpy as np

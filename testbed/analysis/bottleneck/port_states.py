@@ -1,7 +1,5 @@
 """The paths of a run, and the state and counters of their ports at any time."""
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
@@ -9,7 +7,7 @@ from collections.abc import Hashable
 from functools import cache
 from itertools import pairwise
 from operator import itemgetter
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 import pandas as pd
 
@@ -20,7 +18,7 @@ from testbed.network.routes import find_site_paths, get_channels
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 
-PortPath: TypeAlias = list[tuple[str, Channel]]
+type PortPath = list[tuple[str, Channel]]
 """The name and the initial configuration of each port between two hosts."""
 SMALL_QUEUE = 0.25
 """Fraction of a path's bandwidth-delay product below which a queue that overflows is blamed for TCP's small windows."""

@@ -1,7 +1,5 @@
 """The bottleneck of an algorithm on its way to the target, given the results of its rivals."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import pandas as pd

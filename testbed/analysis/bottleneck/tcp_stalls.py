@@ -1,7 +1,5 @@
 """TCP connections whose window stays small although their path has room, and the time that training loses to them."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Check that final scores follow equal budgets, if they rank the algorithms."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from testbed.analysis.checks.checked import Checked

@@ -1,7 +1,5 @@
 """What the checks read from a comparison."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Protocol
 

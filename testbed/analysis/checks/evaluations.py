@@ -1,7 +1,5 @@
 """Checks that runs reached their limit of rounds or samples, and were evaluated often enough until then."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from decimal import Decimal

@@ -1,7 +1,5 @@
 """Checks of the network: packet loss, routes, and a user's script or controller."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Checks of runs that are ranked by their personal accuracy."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from testbed.analysis.checks.checked import Checked, name_algorithms

@@ -1,7 +1,5 @@
 """Checks that external programs were modelled as intended."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Checks that the runs finished, and that their models were delivered and evaluated."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Caveats that follow from the settings of an experiment."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from testbed.analysis.checks.checked import Checked

@@ -1,7 +1,5 @@
 """The error of simulated times, and the settings that the simulator ignores."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Iterator, Sequence
@@ -47,7 +45,7 @@ def read_ignored_settings(run: RunSpec, run_dir: Path) -> list[str]:
         return []
     try:
         return list(json.loads((run_dir / "env.json").read_text())[UNSUPPORTED_KEY])
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return list_packet_level_settings(run)
 
 

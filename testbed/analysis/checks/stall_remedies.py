@@ -1,7 +1,5 @@
 """What lets a stalled run continue without the nodes that it waited for."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from testbed.analysis.measures.failures.resilience import Incidents

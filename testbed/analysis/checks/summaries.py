@@ -1,7 +1,5 @@
 """Caveats derived from summaries rather than runs: those of a whole sweep, and those of older stored summaries."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain

@@ -1,7 +1,5 @@
 """The warning about TCP connections that stall."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pandas as pd

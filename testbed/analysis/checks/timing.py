@@ -1,7 +1,5 @@
 """Caveats about the step times of runs without a dataset."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from testbed.analysis.checks.checked import Checked, name_algorithms

@@ -1,7 +1,5 @@
 """Bubble chart of the number of samples per class and worker."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import numpy as np

@@ -4,8 +4,6 @@ Figures avoid pyplot, so they leave no global state in notebooks. Output files o
 reproducible byte for byte.
 """
 
-from __future__ import annotations
-
 import math
 from io import BytesIO
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Plot of the target metric against energy consumption."""
 
-from __future__ import annotations
-
 import math
 from pathlib import Path
 

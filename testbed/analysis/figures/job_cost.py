@@ -1,7 +1,5 @@
 """Bars of the duration, the traffic between sites and the cost of a job, or of a step if its length is unknown."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Figures that show how an algorithm gains time. Each is written if the experiment's runs contain its subject."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial

@@ -4,14 +4,11 @@ Line colour and width encode bandwidth. Each half of a link represents the egres
 asymmetric link has two colours.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeAlias
 
 import numpy as np
 from matplotlib import colormaps
@@ -33,9 +30,9 @@ from testbed.network.model import Link, Network
 from testbed.network.routes import find_idle_links
 from testbed.spec.network.topology import Topology
 
-RateRange: TypeAlias = tuple[float, float]
+type RateRange = tuple[float, float]
 """Minimum and maximum bandwidth in a network."""
-Pairs: TypeAlias = set[frozenset[str]]
+type Pairs = set[frozenset[str]]
 """Links, as pairs of sites."""
 
 FIGSIZE = (10.0, 5.6)

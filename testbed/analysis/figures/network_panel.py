@@ -1,7 +1,5 @@
 """The main figure's map of the network, on which one algorithm's bottleneck is marked."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Outages and stalls on learning curves, and the plot of each worker's share of the accepted updates."""
 
-from __future__ import annotations
-
 import numpy as np
 import pandas as pd
 from matplotlib.axes import Axes

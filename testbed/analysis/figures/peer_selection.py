@@ -1,7 +1,5 @@
 """Plots of peer selection over time, showing how workers adapt to link changes."""
 
-from __future__ import annotations
-
 import numpy as np
 import numpy.typing as npt
 import pandas as pd

@@ -1,7 +1,5 @@
 """How often a run pulls across a slow link that it could avoid. Every figure and the report quote this measure."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Gantt charts of node activity and messages in a time window of one run, or of two runs for comparison."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Heat maps of the traffic matrix and of link utilisation over time."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What the `classes` tables of an experiment show: the names of the classes, and whether the seeds differ."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 

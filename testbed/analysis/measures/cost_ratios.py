@@ -1,7 +1,5 @@
 """The ratios between two algorithms' costs of reaching the target, or else their totals, as a tidy frame."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping
 from dataclasses import astuple, dataclass

@@ -1,16 +1,13 @@
 """Time per epoch, a measure of training throughput that is independent of convergence."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import TypeAlias
 
 import pandas as pd
 
 from testbed.analysis.measures.curves import RUN_KEY
 from testbed.record.results import Results
 
-RunKey: TypeAlias = tuple[str, int]
+type RunKey = tuple[str, int]
 """Algorithm and seed."""
 
 

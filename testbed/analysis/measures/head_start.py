@@ -4,8 +4,6 @@ Users' algorithms choose their own tags, so a download is recognised by its timi
 influenced. Activations, and the models that workers get in a later round or turn, follow from a step.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 

@@ -4,8 +4,6 @@ The Dirichlet distribution assumes unlimited data. With few workers, a class can
 The remainder is filled from other classes, so the measured skew is lower than the concentration parameter implies.
 """
 
-from __future__ import annotations
-
 import numpy as np
 import numpy.typing as npt
 import pandas as pd

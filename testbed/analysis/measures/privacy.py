@@ -5,8 +5,6 @@ threshold, so each use of an update is a Gaussian mechanism with half the noise 
 recorded are composed. Who takes part in a round is treated as public, so sampling gives no further amplification.
 """
 
-from __future__ import annotations
-
 import math
 import warnings
 from functools import cache

@@ -1,7 +1,5 @@
 """Compute and traffic totals of external programs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

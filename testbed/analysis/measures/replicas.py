@@ -1,7 +1,5 @@
 """Replica statistics for decentralised algorithms: scoring modes, worst replica and consensus distance."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 `testbed.terminal.progress` uses this module, so it must avoid slow imports.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Mapping
 from typing import TYPE_CHECKING, Any
 

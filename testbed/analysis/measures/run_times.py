@@ -1,7 +1,5 @@
 """The time span of each algorithm's runs: their horizon, end times and evaluation interval."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Union and coverage of possibly overlapping time intervals."""
 
-from __future__ import annotations
-
 import numpy as np
 import numpy.typing as npt
 

@@ -1,7 +1,5 @@
 """Bar charts of speedups and of each worker's time breakdown."""
 
-from __future__ import annotations
-
 import math
 
 import pandas as pd

@@ -1,7 +1,5 @@
 """Outages, stalls and update shares in the report's charts."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Emulation fidelity: measured RTT and goodput compared with their expected values."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

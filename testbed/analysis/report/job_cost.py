@@ -1,7 +1,5 @@
 """The table of duration, traffic between sites and cost in the report and the dashboard."""
 
-from __future__ import annotations
-
 from testbed.analysis.quantities import MISSING
 from testbed.analysis.tables import Cell, Table
 from testbed.analysis.text.axis_labels import format_axis

@@ -3,8 +3,6 @@
 Labels are HTML elements over the SVG, so they stay legible when it is scaled down.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Planned and observed peer selection, against link speed and by pair of workers."""
 
-from __future__ import annotations
-
 import math
 
 import pandas as pd

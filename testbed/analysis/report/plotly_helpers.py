@@ -3,8 +3,6 @@
 The `legendgroup` of a trace is its algorithm label, which the shared legend uses to toggle it.
 """
 
-from __future__ import annotations
-
 import html
 import json
 import math

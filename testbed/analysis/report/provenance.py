@@ -1,7 +1,5 @@
 """Provenance of results: software versions, machine and reproduction command."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

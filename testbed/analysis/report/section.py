@@ -1,10 +1,8 @@
 """Sections that an entry point adds to the report of an experiment."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from markupsafe import Markup
@@ -23,5 +21,5 @@ class ReportSection:
     html: Markup
 
 
-SectionBuilder: TypeAlias = "Callable[[Results], ReportSection | None]"
+type SectionBuilder = Callable[[Results], ReportSection | None]
 """A function that returns a section about these runs, or None if it has nothing to show."""

@@ -1,7 +1,5 @@
 """The curves of a sweep against one matrix axis, with a panel for each combination of the other axes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """The tables of the report and the dashboard. A cell holds one value, and every interval has its own column."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """A cache of the compiled templates, whose compilation takes a fifth of the time of a small report."""
 
-from __future__ import annotations
-
 import hashlib
 import sys
 from collections.abc import Mapping

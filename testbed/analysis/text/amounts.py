@@ -1,7 +1,5 @@
 """Formatting of the duration, traffic and price of a whole job."""
 
-from __future__ import annotations
-
 import math
 
 from testbed.analysis.measures.cost.job_cost import JobCost

@@ -1,7 +1,5 @@
 """Descriptions of the modelled cost of compression and aggregation."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 
 from testbed.record.results import Results

@@ -1,7 +1,5 @@
 """Descriptions of device power models."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from testbed.analysis.text.environment import format_range

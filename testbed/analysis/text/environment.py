@@ -1,7 +1,5 @@
 """Descriptions of what a run executes on: its network, TCP settings and compute model."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from itertools import combinations
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The names of network events, and the selection of those that took effect."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 

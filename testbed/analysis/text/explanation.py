@@ -1,7 +1,5 @@
 """Explanations of time to target: the bottleneck, throughput and worker utilisation."""
 
-from __future__ import annotations
-
 import math
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Names that a reader of a paper understands, in place of file names and import paths."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

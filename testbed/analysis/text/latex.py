@@ -1,7 +1,5 @@
 """Text, tables and floats in LaTeX. They compile with pdflatex, whatever their characters; tables need no package."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Collection, Iterable, Sequence

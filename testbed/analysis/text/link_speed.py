@@ -1,7 +1,5 @@
 """Text and tables for the bandwidth required to reach a given compute utilisation."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Short descriptions of topologies, sites and links."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from testbed.analysis.text.environment import choose_rate_unit, describe_limits, format_range

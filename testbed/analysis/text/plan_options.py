@@ -1,7 +1,5 @@
 """The options that a plan's headline compares: its algorithms, and stock DDP where that beats the built-in ring."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from dataclasses import replace

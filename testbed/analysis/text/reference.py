@@ -1,7 +1,5 @@
 """The sentence of an answer that gives the result of a reference, which trains on the pooled data."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Descriptions of the two scores: that of the average of the workers' models, and that of an algorithm's own model."""
 
-from __future__ import annotations
-
 import math
 
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary

@@ -1,7 +1,5 @@
 """Descriptions of the step time of timing-only programs."""
 
-from __future__ import annotations
-
 from testbed.analysis.quantities import format_number, format_time
 from testbed.analysis.text.network import format_rate
 from testbed.listing import format_count

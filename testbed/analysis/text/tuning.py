@@ -1,7 +1,5 @@
 """The trials that tuned an experiment, and a description of them."""
 
-from __future__ import annotations
-
 import csv
 import json
 import math
@@ -133,7 +131,7 @@ def _read_all_trials(results: Results) -> dict[str, list[Trial]]:
             for row in (row for row in csv.DictReader(file) if row["experiment"] == name):
                 earlier = trials.setdefault(row["algorithm"], [])
                 earlier.append(_parse_trial(len(earlier) + 1, row))
-    except (OSError, ValueError, KeyError, TypeError, csv.Error):
+    except OSError, ValueError, KeyError, TypeError, csv.Error:
         return {}
     return trials
 

@@ -3,8 +3,6 @@
 `trial` runs the algorithm in-process on a simulated star network with identical links.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from testbed.commands.templates.algorithm import Hyper, StartingPoint

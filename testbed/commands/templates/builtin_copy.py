@@ -1,7 +1,5 @@
 """The texts that `testbed new algorithm --template` writes: a copy of a built-in, its test and an experiment."""
 
-from __future__ import annotations
-
 import ast
 import io
 import re

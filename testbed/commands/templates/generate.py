@@ -1,7 +1,5 @@
 """Generation of algorithm and experiment files for `testbed new`."""
 
-from __future__ import annotations
-
 import json
 import keyword
 import logging

@@ -4,14 +4,12 @@ The schema describes what a file contains, such as "20 ms", whereas pydantic's w
 accepts every valid file; references, and rules that involve several keys, are left to `testbed check`.
 """
 
-from __future__ import annotations
-
 import re
 import types
 import typing
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from typing import Annotated, Any, Literal, TypeAlias
+from typing import Annotated, Any, Literal
 
 from pydantic import BeforeValidator, PlainValidator
 from pydantic.fields import FieldInfo
@@ -35,7 +33,7 @@ from testbed.spec.sections.workload import WorkloadSection
 from testbed.spec.training import TRAINING_KEYS
 from testbed.usercode.confinement.execution import confine_user_code
 
-Schema: TypeAlias = dict[str, Any]
+type Schema = dict[str, Any]
 TITLE = "wan-testbed experiment"
 _TYPES = {bool: "boolean", int: "integer", float: "number", str: "string", types.NoneType: "null"}
 _BOUNDS = {"gt": "exclusiveMinimum", "ge": "minimum", "lt": "exclusiveMaximum", "le": "maximum"}

@@ -4,8 +4,6 @@ A port counts every packet, including headers, of each connection that crosses i
 counted by TCP but not by the port.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Host checks shared by the Mininet-based engines."""
 
-from __future__ import annotations
-
 from importlib.metadata import PackageNotFoundError, version
 
 from testbed.system.checks import Check

@@ -1,7 +1,5 @@
 """Base class for packet-level engines, which emulate each run in a separate process."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Iterator, Sequence

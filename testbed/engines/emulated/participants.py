@@ -1,7 +1,5 @@
 """Parent-side management of participant processes: forking, status reports and exit handling."""
 
-from __future__ import annotations
-
 import json
 import os
 import selectors

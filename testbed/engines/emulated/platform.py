@@ -1,7 +1,5 @@
 """Abstraction over the kernel on which a run executes: a guest or the host."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from functools import partial
 from typing import Any, ClassVar

@@ -1,7 +1,5 @@
 """Recording of port counters and link changes during a run."""
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Collection

@@ -1,7 +1,5 @@
 """Fail or mark a run that exhausts a shared resource, and record the counters in `fidelity.json`."""
 
-from __future__ import annotations
-
 import json
 import math
 import os

@@ -1,7 +1,5 @@
 """Host-side wrapper for a run process, its console output and its working directory."""
 
-from __future__ import annotations
-
 import json
 import logging
 import math

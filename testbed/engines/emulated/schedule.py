@@ -1,7 +1,5 @@
 """Timed actions during training: link changes, replica snapshots, port sampling and shutdown."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Iterator

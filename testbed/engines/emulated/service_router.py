@@ -1,7 +1,5 @@
 """Delivery of the compute service's messages to the runs, including stopped runs whose models it still has to save."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 The same code runs in a guest and on the host kernel; `Platform` abstracts the differences.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import time

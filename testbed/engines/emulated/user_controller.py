@@ -1,7 +1,5 @@
 """The start of a user's OpenFlow controller before training."""
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import combinations
 from pathlib import Path

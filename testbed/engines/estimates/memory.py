@@ -1,7 +1,5 @@
 """Estimates of the memory of compute processes and simulated runs; see `benchmarks/sim_memory.py`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

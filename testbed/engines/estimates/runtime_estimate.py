@@ -3,8 +3,6 @@
 A cost model gives a relative estimate from the spec, and finished runs calibrate its scale.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace

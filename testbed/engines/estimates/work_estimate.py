@@ -1,7 +1,5 @@
 """The steps, messages and evaluations of a run, counted from its settings and its algorithm's traits."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from dataclasses import dataclass

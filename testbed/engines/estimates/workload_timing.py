@@ -1,7 +1,5 @@
 """Timing of real steps and evaluations in a child process, for the estimates of `--dry-run`."""
 
-from __future__ import annotations
-
 import io
 import os
 import sys

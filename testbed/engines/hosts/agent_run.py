@@ -4,8 +4,6 @@ The orders of rank 0 are `connect`, `start`, possibly `stop`, and then `finish` 
 reports of its nodes, its files, and finally `done`.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import os

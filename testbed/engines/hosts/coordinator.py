@@ -5,8 +5,6 @@ thread sees a single queue of messages, in which the loss of a host is a message
 connection's thread writes them, so that TCP slows a sender that is faster than the disk.
 """
 
-from __future__ import annotations
-
 import os
 import queue
 import socket
@@ -189,7 +187,7 @@ def _read_greeting(link: Link, message: Message) -> Member:
         raise LinkError("it sent an invalid message")
     try:
         profile = deserialise(Profile, message["profile"])
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         profile = Profile(link.remote_address, "it has another version of the testbed; install that of rank 0")
     return Member(link, message["rank"], message.get("world_size", 0), profile, message.get("tcp", {}))
 

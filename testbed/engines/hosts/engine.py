@@ -1,7 +1,5 @@
 """The engine of rank 0, which takes each run through its stages on all hosts and evaluates its models."""
 
-from __future__ import annotations
-
 import logging
 import math
 import os

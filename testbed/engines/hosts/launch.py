@@ -1,7 +1,5 @@
 """The settings that a launcher such as torchrun passes in the environment, and the addresses that follow from them."""
 
-from __future__ import annotations
-
 import ipaddress
 import os
 import socket
@@ -77,7 +75,7 @@ class Launch:
         with socket.socket() as sock:
             try:
                 sock.bind((str(ipaddress.IPv4Address(self.address)), 0))
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 return ALL_INTERFACES
         return self.address
 

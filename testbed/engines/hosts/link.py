@@ -9,8 +9,6 @@ No call blocks on a peer that has stopped reading. Both ends send heartbeats, be
 that is frozen.
 """
 
-from __future__ import annotations
-
 import hmac
 import json
 import secrets
@@ -188,7 +186,7 @@ class Link:
         try:
             with self._lock:  # a TLS connection is not thread-safe
                 data = self._socket.recv(4 * CHUNK_BYTES)
-        except (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError):
+        except BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError:
             return
         except OSError as error:
             raise LinkError(f"its connection failed: {error.strerror}") from None
@@ -214,7 +212,7 @@ class Link:
         try:
             header = json.loads(self._input[_LENGTHS.size : body_start])
             message = {**header, "kind": str(header["kind"]), "body": bytes(self._input[body_start:end])}
-        except (ValueError, TypeError, KeyError, RecursionError):
+        except ValueError, TypeError, KeyError, RecursionError:
             raise LinkError("it sent an invalid message") from None
         del self._input[:end]
         return message

@@ -1,7 +1,5 @@
 """The models that the hosts upload, on their way to the evaluator of rank 0."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from dataclasses import replace

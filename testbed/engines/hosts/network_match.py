@@ -1,7 +1,5 @@
 """The comparison of the real machines with the network of the file, before training."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from itertools import combinations

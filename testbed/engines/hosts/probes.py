@@ -3,8 +3,6 @@
 Nothing is sent or parsed. The kernel completes a connection to a listening socket, and times the handshake.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """What a host reports about its copy of the experiment, so that rank 0 can compare it with its own."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

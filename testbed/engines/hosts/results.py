@@ -4,8 +4,6 @@ Each host compares its clock with that of rank 0 before and after a run, and its
 The error is at most half the RTT.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence

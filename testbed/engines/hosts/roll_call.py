@@ -1,7 +1,5 @@
 """The checks before training: every host is present, has the same code and data, and can reach every other."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections import defaultdict

@@ -4,8 +4,6 @@ Every host reads and checks its own copy of the experiment, and starts an agent.
 experiment as usual, with the agents as its engine. The other hosts wait until it dismisses their agents.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import os

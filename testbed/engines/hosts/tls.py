@@ -4,8 +4,6 @@ There is no authority, and host names are not checked. A client sends its rank a
 accepts only the certificate that it has on file for the other's rank, so every failure can name one file.
 """
 
-from __future__ import annotations
-
 import hashlib
 import socket
 import ssl
@@ -75,7 +73,7 @@ class Credentials:
             try:
                 context.certificate = _read_certificate(path)
                 context.load_verify_locations(cadata=context.certificate)
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 raise UserError(f"{TLS_VARIABLE}: {path} is not a readable PEM certificate; copy it again") from None
         key = self._directory / f"{self._rank}.key"
         try:

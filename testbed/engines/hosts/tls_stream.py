@@ -4,8 +4,6 @@ Both ends encrypt in memory and keep their plain socket. Unlike with asyncio's T
 TCP counters therefore work as they do without encryption.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl
@@ -120,7 +118,7 @@ class DecryptingLayer(asyncio.Protocol, asyncio.Transport):
                 self._read_record()
         except ssl.SSLWantReadError:
             self._transport.write(self._outgoing.read())
-        except (ssl.SSLError, TlsError):
+        except ssl.SSLError, TlsError:
             self.abort()
 
     def _read_record(self) -> None:

@@ -1,7 +1,5 @@
 """How many models the workers keep for evaluation, and the space and the time that these need."""
 
-from __future__ import annotations
-
 import logging
 import math
 import shutil

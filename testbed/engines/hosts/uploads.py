@@ -1,7 +1,5 @@
 """The transfer of a run's files from a host to rank 0, in chunks that leave room for reports in between."""
 
-from __future__ import annotations
-
 import threading
 import time
 import zlib

@@ -4,8 +4,6 @@ In the Docker format, `manifest.json` lists the image configuration and layers. 
 references manifests by digest. Recent Docker versions write both.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import posixpath
@@ -102,7 +100,7 @@ class ImageArchive:
         """Return the possible Docker IDs of the image. The containerd store uses a digest from the OCI index."""
         try:
             (descriptor,) = {entry["digest"] for entry in self.files.read_json(OCI_INDEX)["manifests"]}
-        except (KeyError, TypeError, ValueError):
+        except KeyError, TypeError, ValueError:
             return [self.image_id]
         return [self.image_id, descriptor]
 

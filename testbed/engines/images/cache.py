@@ -3,8 +3,6 @@
 Each root filesystem is unpacked into a staging directory and atomically renamed to `<cache>/wan-testbed/images/<key>`.
 """
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """Image export from and import into the Docker daemon."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
@@ -28,7 +26,7 @@ def open_docker_image(name: str) -> Iterator[Any]:
     save_hint = f"run `docker save {name} -o image.tar` on a machine with Docker and use ./image.tar"
     try:
         client = docker.from_env(timeout=TIMEOUT)
-    except (docker.errors.DockerException, OSError):
+    except docker.errors.DockerException, OSError:
         raise ImageError(f"cannot get image {name}: the Docker daemon is unreachable; {save_hint}") from None
     try:
         yield client.images.get(name)

@@ -1,7 +1,5 @@
 """Exceptions for container images."""
 
-from __future__ import annotations
-
 from testbed.errors import UserError
 
 

@@ -1,7 +1,5 @@
 """Resolution of image references to unpacked root filesystems."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path

@@ -5,8 +5,6 @@ writable by the owner, and setuid and setgid bits are cleared. Device nodes are 
 time.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import tarfile

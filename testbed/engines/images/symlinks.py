@@ -3,8 +3,6 @@
 An empty root resolves paths on the host.
 """
 
-from __future__ import annotations
-
 import os
 
 MAX_SYMLINKS = 40

@@ -1,7 +1,5 @@
 """Host checks for the live engine, based on probing the kernel."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Removal of worker containers orphaned by a hang or by a Docker daemon crash."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 It forks the worker and monitors the session, so that the container stops with the session even if the worker hangs.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import select

@@ -4,8 +4,6 @@ A container mounts only the host files that its worker uses, such as the project
 It exits when its pipe to the session closes, and the daemon then removes it.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Sequence
@@ -45,8 +43,8 @@ ENVIRONMENT = {
 VERSION_SCRIPT = """
 import json, platform, sys
 from importlib.metadata import PackageNotFoundError, version
-if sys.version_info < (3, 11):
-    sys.exit(f"Python 3.11 or later is required, found {platform.python_version()}")
+if sys.version_info < (3, 15):
+    sys.exit(f"Python 3.15 or later is required, found {platform.python_version()}")
 try:
     print(json.dumps({"python": platform.python_version(), **{name: version(name) for name in ("numpy", "torch")}}))
 except PackageNotFoundError as error:

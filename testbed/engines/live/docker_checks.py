@@ -1,7 +1,5 @@
 """Host checks for Docker workers: the Python SDK, the daemon and the images."""
 
-from __future__ import annotations
-
 import errno
 import importlib
 import os

@@ -1,7 +1,5 @@
 """The live engine: emulation on the host kernel in real time, one run at a time."""
 
-from __future__ import annotations
-
 import select
 import socket
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Suggested fixes for missing host kernel modules."""
 
-from __future__ import annotations
-
 import os
 import platform
 from dataclasses import dataclass

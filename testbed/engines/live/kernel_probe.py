@@ -4,8 +4,6 @@ The output is a JSON object that maps each feature to an error message, which is
 current network namespace, so run them in a temporary one.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Platform for the host kernel, on which participants compute in parallel and in real time."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

@@ -4,8 +4,6 @@ All descendants of the session share its PID namespace, and only they hold refer
 kernel therefore cleans up everything when the session exits.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

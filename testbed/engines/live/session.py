@@ -3,8 +3,6 @@
 NOTIFY_FD is a descriptor that signals new snapshots to the evaluator.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import resource

@@ -4,8 +4,6 @@ An overloaded host would silently distort the results, so affected runs are mark
 not affected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any

@@ -7,8 +7,6 @@ starting a process for each setting is slow.
 The network supports the standard Mininet API, including `net.get`, `net.links`, `node.cmd`, `net.pingAll` and the CLI.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import struct

@@ -4,8 +4,6 @@ The kernel copies the headers of each packet into a ring buffer (PACKET_RX_RING 
 the run. No process wakes up in the meantime, and a full buffer ends the capture.
 """
 
-from __future__ import annotations
-
 import json
 import mmap
 import socket

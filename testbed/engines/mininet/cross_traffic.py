@@ -1,7 +1,5 @@
 """Background traffic generator: a single process that drives one TCP connection per flow."""
 
-from __future__ import annotations
-
 import os
 import select
 import socket

@@ -3,8 +3,6 @@
 TCP cannot saturate a path with loss, jitter or too little bandwidth for ACKs, so only the RTT of such paths is checked.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Netlink encoding of the u32 filters that steer packets to a class or to another device; see tc-u32(8)."""
 
-from __future__ import annotations
-
 import socket
 import struct
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """A replacement for `Mininet.iperf`, which waits forever for a second report that iperf 2.1 does not print."""
 
-from __future__ import annotations
-
 import os
 import re
 import select

@@ -1,7 +1,5 @@
 """A replacement for `Mininet.configLinkStatus`, which would not restore the routes of a link."""
 
-from __future__ import annotations
-
 import errno
 import time
 from dataclasses import replace

@@ -4,8 +4,6 @@ These classes are API-compatible with their Mininet base classes. Changes are qu
 is flushed before any command runs on the node.
 """
 
-from __future__ import annotations
-
 import inspect
 import shutil
 import socket

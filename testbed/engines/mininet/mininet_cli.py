@@ -1,7 +1,5 @@
 """The Mininet CLI for a planned network."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import sys

@@ -3,8 +3,6 @@
 Mininet raises resource limits at startup, which makes every program it spawns close about 16,000 file descriptors.
 """
 
-from __future__ import annotations
-
 import os
 import string
 

@@ -4,8 +4,6 @@ Network namespaces are held open by file descriptors, so nodes need no dedicated
 remain in the namespace in which they were created, even after the thread leaves it.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import socket

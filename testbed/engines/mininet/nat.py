@@ -9,8 +9,6 @@ Connection tracking does not pick up a TCP connection in mid-stream, so its pack
 Peers see the router's address. Keepalives prevent the expiry. Local, transit and cross traffic are not affected.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 from collections.abc import Collection

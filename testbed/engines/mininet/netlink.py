@@ -4,8 +4,6 @@ Requests are queued and sent in batches. Only the last request of a batch sets N
 errors regardless. Integers are in host byte order unless stated otherwise.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import struct

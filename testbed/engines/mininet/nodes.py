@@ -4,8 +4,6 @@ A node is a network namespace held open by a file descriptor. Its shell starts l
 as much as the rest of the node.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import pty

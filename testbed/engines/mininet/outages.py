@@ -7,8 +7,6 @@
 Interfaces, qdiscs, neighbour entries and routers are unchanged, so peers receive no error of any kind.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 from typing import Any

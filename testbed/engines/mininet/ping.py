@@ -1,7 +1,5 @@
 """ICMP echo (ping) between hosts, with receive timestamps from the kernel."""
 
-from __future__ import annotations
-
 import select
 import socket
 import struct

@@ -1,7 +1,5 @@
 """Repeated reading of the counters of all ports, which a run does every second."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import struct

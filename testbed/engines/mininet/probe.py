@@ -3,8 +3,6 @@
 All waits have timeouts. The result dataclasses are stored with each run.
 """
 
-from __future__ import annotations
-
 import ctypes
 import math
 import select
@@ -342,4 +340,4 @@ def format_mismatches(mismatches: Sequence[Mismatch]) -> str:
     """Format mismatches as a table."""
     rows = [("from", "to", "metric", "measured", "expected"), *(astuple(mismatch) for mismatch in mismatches)]
     widths = [max(len(row[column]) for row in rows) for column in range(5)]
-    return "\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
+    return "\n".join("  ".join(map(str.ljust, row, widths, strict=False)).rstrip() for row in rows)

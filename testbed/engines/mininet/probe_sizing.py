@@ -1,7 +1,5 @@
 """The window, pacing and packet size with which one TCP connection saturates a path, but overflows no queue."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import takewhile

@@ -16,8 +16,6 @@ A host's own port never has netem; see `Port.ifb`. If its connections are limite
           3:k -> 1k: fq   connections with the same `maxrate`
 """
 
-from __future__ import annotations
-
 import struct
 from dataclasses import dataclass
 from functools import cache

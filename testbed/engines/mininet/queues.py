@@ -4,8 +4,6 @@ Settings have the same names when written and read back. `limit` is always in by
 is set.
 """
 
-from __future__ import annotations
-
 import math
 import struct
 from collections.abc import Callable

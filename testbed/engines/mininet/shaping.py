@@ -3,8 +3,6 @@
 `testbed.engines.mininet.qdisc` defines the qdiscs of a port. This module sends them to the kernel and reads them back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container
 from dataclasses import replace
 from typing import Any

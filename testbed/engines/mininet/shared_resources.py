@@ -4,8 +4,6 @@ If a shared resource is exhausted, the emulator becomes the bottleneck. The moni
 reads the clock, so virtual runs stay deterministic.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import socket

@@ -1,18 +1,15 @@
 """Resetting of a host's TCP connections through sock_diag(7), as `ss --kill` does."""
 
-from __future__ import annotations
-
 import socket
 import struct
 from collections.abc import Collection
 from contextlib import closing, suppress
-from typing import TypeAlias
 
 from testbed.engines.mininet.netlink import Netlink
 
-Endpoint: TypeAlias = tuple[str, int]
+type Endpoint = tuple[str, int]
 """IPv4 address and port."""
-Connection: TypeAlias = tuple[Endpoint, Endpoint]
+type Connection = tuple[Endpoint, Endpoint]
 
 _NETLINK_SOCK_DIAG = 4
 _SOCK_DIAG_BY_FAMILY, _SOCK_DESTROY = 20, 21

@@ -5,8 +5,6 @@ They are decoded from the netlink requests that `shaping.py` sends, so no settin
 tc rounds delays and bursts to about a microsecond.
 """
 
-from __future__ import annotations
-
 import math
 import struct
 from bisect import bisect_left

@@ -1,7 +1,5 @@
 """The hosts' byte counters over time, which show the traffic that bypasses `torch.distributed`, such as gRPC's."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Guest-side set-up and accounting of compute charging. The programs' side is `hooks/testbed_compute`."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

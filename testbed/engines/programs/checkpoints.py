@@ -1,7 +1,5 @@
 """Recognition of the files of a timing-only run from which a real run could resume."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Guest-side background traffic, process control and traffic counters for a run of programs."""
 
-from __future__ import annotations
-
 import os
 import signal
 import traceback

@@ -1,7 +1,5 @@
 """Engine that executes user programs as the runs of an experiment."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 from contextlib import nullcontext, suppress

@@ -1,7 +1,5 @@
 """The directory in which all hosts and runs share the operators that PyTorch compiles, such as DeepSpeed's."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 from collections.abc import Iterator

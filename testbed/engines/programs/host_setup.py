@@ -1,7 +1,5 @@
 """Guest-side set-up that makes each emulated host look like a separate machine to user programs."""
 
-from __future__ import annotations
-
 import json
 import os
 import resource

@@ -1,7 +1,5 @@
 """Validation of programs and working directories against a container image."""
 
-from __future__ import annotations
-
 import os
 
 from testbed.engines.images.image import Image

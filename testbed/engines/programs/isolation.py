@@ -3,8 +3,6 @@
 Libraries decide from the hostname, the boot ID and shared memory whether a peer is local, and then bypass the network.
 """
 
-from __future__ import annotations
-
 import os
 import uuid
 from collections.abc import Iterable, Mapping

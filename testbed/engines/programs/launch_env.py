@@ -1,7 +1,5 @@
 """Command lines and environment variables for the processes of a user program."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ Importing PyTorch takes about ten seconds in a guest, mostly in file lookups, so
 process that has preloaded their large modules.
 """
 
-from __future__ import annotations
-
 import ast
 import json
 import os
@@ -101,7 +99,7 @@ def find_preloads(command: Sequence[str]) -> list[str]:
     scripts = [arg for arg in command[2:] if arg.endswith(".py")] if preloads else command[1:2]
     try:
         tree = ast.parse(b"\n".join(_read_source(script) for script in scripts))
-    except (OSError, SyntaxError, ValueError):  # an option, or an error that Python will report
+    except OSError, SyntaxError, ValueError:  # an option, or an error that Python will report
         return [*preloads]
     if _configures_imports(tree):
         return []

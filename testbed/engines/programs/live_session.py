@@ -3,8 +3,6 @@
 A private mount namespace gives programs the same file system layout as in a guest.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -1,7 +1,5 @@
 """Guest-side execution of a run's outages on the hosts of programs."""
 
-from __future__ import annotations
-
 import math
 import signal
 from collections import deque

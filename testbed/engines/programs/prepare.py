@@ -1,7 +1,5 @@
 """Validation of user programs, and resolution of their hosts and environment."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterable, Mapping, Sequence

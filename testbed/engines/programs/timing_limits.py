@@ -1,7 +1,5 @@
 """The reason why a timing-only run is far slower than its links allow, and the remedy."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Guest-side evaluation of the logs that timing-only programs write; see `hooks/testbed_timing/log.py`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from pathlib import Path

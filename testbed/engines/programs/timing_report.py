@@ -1,7 +1,5 @@
 """Guest-side summary of a timing-only run."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from testbed.engines.emulated.port_monitor import PortRecorder

@@ -1,18 +1,16 @@
 """The interval of a process's log that holds its timed steps, including the exchange that ends its last round."""
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
-Events: TypeAlias = Sequence[Sequence[Any]]
+type Events = Sequence[Sequence[Any]]
 """The events of a process: the kind, the time, and values that depend on the kind."""
-Logs: TypeAlias = Sequence[tuple[str, Events]]
+type Logs = Sequence[tuple[str, Events]]
 """The host and the events of each process."""
 MIN_EXCHANGE = 1 << 16
 """Fewer bytes than this are control traffic, such as a reduced loss."""

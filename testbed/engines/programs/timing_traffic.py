@@ -4,13 +4,10 @@ The counters do not name a destination. Traffic outside `torch.distributed` is t
 without one, equally to the other workers.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import TypeAlias
 
 from testbed.engines.programs.byte_counters import ByteCounters, ByteCounts
 from testbed.engines.programs.timing_steps import (
@@ -23,7 +20,7 @@ from testbed.engines.programs.timing_steps import (
     select_events,
 )
 
-Traffic: TypeAlias = defaultdict[tuple[str, str], float]
+type Traffic = defaultdict[tuple[str, str], float]
 """Bytes by the sending and the receiving host."""
 MAX_OVERHEAD = 0.1
 """Bound on headers and acknowledgements, as a fraction of the payload in both directions."""

@@ -1,7 +1,5 @@
 """Warnings that the step time of a timing-only run is not what the program would take on GPUs."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator
 from itertools import pairwise

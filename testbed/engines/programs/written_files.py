@@ -1,7 +1,5 @@
 """Host-side handling of the files that the programs of a recorded run wrote."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

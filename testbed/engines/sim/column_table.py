@@ -1,7 +1,5 @@
 """A result table in memory that stores no object per row, because a large run records millions of rows."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any, overload
 

@@ -1,7 +1,5 @@
 """Simulated background traffic."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 The command serves one run at a time, so parallel runs never share the prompt.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import pdb
@@ -46,7 +44,7 @@ def relay(prompt: Prompt, answers: Connection) -> None:
             import readline  # noqa: F401  # gives `input` line editing and a history
     try:
         answers.send(input(last_line) + "\n")
-    except (EOFError, OSError, RuntimeError):  # also a notebook that runs unattended
+    except EOFError, OSError, RuntimeError:  # also a notebook that runs unattended
         print(flush=True)
         answers.send("" if is_terminal else None)
 

@@ -3,8 +3,6 @@
 Sockets and threads are unsupported. Timers with equal deadlines, which are common in simulations, fire in FIFO order.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

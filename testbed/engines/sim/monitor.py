@@ -1,7 +1,5 @@
 """Passive monitoring of the workers and links of a simulated run."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Sequence

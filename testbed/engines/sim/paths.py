@@ -1,7 +1,5 @@
 """Ports, delay and packet loss of the paths between simulated hosts."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from itertools import pairwise

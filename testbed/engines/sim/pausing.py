@@ -3,8 +3,6 @@
 A node's tasks inherit a context that holds its `Gate`. While the gate is closed, the loop defers their callbacks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextvars import Context, ContextVar, copy_context
 from typing import Any

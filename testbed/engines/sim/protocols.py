@@ -1,7 +1,5 @@
 """Interfaces of the simulator's network models."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import NamedTuple, Protocol
 

@@ -1,7 +1,5 @@
 """Execution of a simulated node's algorithm across the scheduled outages of its host."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from contextvars import copy_context

@@ -1,7 +1,5 @@
 """Termination of a simulation's process: by SIGTERM, which keeps the partial results, or by the parent's death."""
 
-from __future__ import annotations
-
 import os
 import select
 import signal

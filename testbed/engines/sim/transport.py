@@ -4,8 +4,6 @@ As in the real transport, each peer has one connection for control messages and 
 striped. Each connection sends messages sequentially. The network model determines when they arrive.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """Small in-memory simulations for testing algorithms."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable
 from dataclasses import dataclass

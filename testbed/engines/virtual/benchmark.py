@@ -1,7 +1,5 @@
 """Short benchmark that measures network emulation throughput in a guest."""
 
-from __future__ import annotations
-
 import json
 import os
 import select

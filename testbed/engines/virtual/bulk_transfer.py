@@ -1,7 +1,5 @@
 """Guest side of the throughput benchmark: repeated bulk transfers between two hosts."""
 
-from __future__ import annotations
-
 import json
 import sys
 from itertools import count

@@ -1,7 +1,5 @@
 """Memory-based limits on parallel guests and on workers per guest."""
 
-from __future__ import annotations
-
 import logging
 import shutil
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Host checks for the virtual engine: architecture, guest kernel, executable mappings and ptrace."""
 
-from __future__ import annotations
-
 import os
 import platform
 import select

@@ -1,7 +1,5 @@
 """Guest compute backend. Jobs execute on the host while virtual time is paused."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import cast

@@ -1,7 +1,5 @@
 """Worker launcher that runs in an image's Python: it preloads modules and forks each worker into its container."""
 
-from __future__ import annotations
-
 import json
 import os
 import platform

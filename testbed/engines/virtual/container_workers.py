@@ -1,7 +1,5 @@
 """Guest-side start-up of containerised workers, which are forked from the image's Python interpreter."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess
@@ -20,8 +18,8 @@ PROJECT_DIR = SHARED_DIR / "project"
 """Mount point of the project in containers."""
 BOOTSTRAP_SCRIPT = """
 import platform, sys
-if sys.version_info < (3, 11):
-    sys.exit(f"Python 3.11 or later is required, found {platform.python_version()}")
+if sys.version_info < (3, 15):
+    sys.exit(f"Python 3.15 or later is required, found {platform.python_version()}")
 try:
     import annotated_types, numpy
 except ImportError as error:

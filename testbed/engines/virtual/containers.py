@@ -4,8 +4,6 @@ The root is an overlay on the unpacked image. Its upper layer is in guest memory
 hosts share only explicitly mounted directories.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -4,8 +4,6 @@ A core is reserved by a byte-range lock, which is released when its owner exits.
 directory, so containers that share this directory are coordinated too.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import struct

@@ -1,7 +1,5 @@
 """The virtual engine: one guest per run, in parallel as far as CPUs and memory allow."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

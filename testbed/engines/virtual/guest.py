@@ -1,7 +1,5 @@
 """Host-side wrapper for a guest: an unprivileged User-Mode Linux process that exits by powering off."""
 
-from __future__ import annotations
-
 import compileall
 import json
 import os
@@ -146,7 +144,7 @@ class Guest(RunProcess):
         self._process.wait(10)
         try:
             self._goodputs = json.loads((self.workdir / RESULT_FILE).read_text())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             raise RunError(self.describe_exit()) from None
         probe.store(self._goodputs)
 

@@ -4,8 +4,6 @@ The kernel starts it as `python -m testbed.engines.virtual.init TASK CONFIG`. St
 console. Guest code must not read the host clock, except for profiling.
 """
 
-from __future__ import annotations
-
 import ctypes
 import json
 import os

@@ -5,8 +5,6 @@ is a tmpfs with read-only bind mounts for the system libraries, Python and this 
 original paths, so workers can be forked from the guest's interpreter without importing anything again.
 """
 
-from __future__ import annotations
-
 import os
 import resource
 import socket

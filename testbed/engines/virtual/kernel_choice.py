@@ -1,7 +1,5 @@
 """Choice of a run's kernel. One that was built without `iomem.patch` stays in use for every run that it supports."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from testbed.engines.virtual.kernel.lookup import find_large_kernel, supports_large_memory

@@ -1,7 +1,5 @@
 """The Mininet CLI on a network, in a guest that is attached to the terminal or executes a list of commands."""
 
-from __future__ import annotations
-
 import os
 import select
 import sys

@@ -4,8 +4,6 @@ A process in the guest writes to the doorbell device at regular virtual interval
 the host replies, which it does once the same interval has passed on the wall clock.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterator

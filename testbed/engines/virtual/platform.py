@@ -1,7 +1,5 @@
 """Platform for the guest kernel, which offloads computation to the host while virtual time is paused."""
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

@@ -4,8 +4,6 @@ The measurements are made in a separate guest with a fixed seed. A run's own gue
 records the same values, whether or not they were cached.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from contextlib import suppress
@@ -47,7 +45,7 @@ class CachedProbe:
         try:
             goodputs = json.loads(self._get_path().read_text())
             pairs = [(flow.source, flow.target) for flow in deserialise(tuple[GoodputResult, ...], goodputs)]
-        except (OSError, ValueError, TypeError, KeyError, AttributeError):
+        except OSError, ValueError, TypeError, KeyError, AttributeError:
             return None
         return goodputs if pairs == [(path.source, path.target) for path in self._paths] else None
 

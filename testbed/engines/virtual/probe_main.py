@@ -1,7 +1,5 @@
 """Guest side of the cached goodput measurements."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

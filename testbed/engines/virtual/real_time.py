@@ -4,8 +4,6 @@ A guest has one CPU, system calls cost about 20 microseconds, and page faults co
 feasible.
 """
 
-from __future__ import annotations
-
 import os
 import select
 from contextlib import closing, suppress

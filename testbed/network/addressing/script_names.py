@@ -1,7 +1,5 @@
 """Renaming of a plan, so that interactive tools show a network as its Mininet script defines it."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from dataclasses import replace

@@ -1,14 +1,11 @@
 """Planning for a user's controller: one subnet, with the addresses, datapath IDs and port numbers of `mn --mac`."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv4Network
 from itertools import count
-from typing import TypeVar
 
 from testbed.network.model import Network
 from testbed.network.plan import ConnectionLimit, Plan, Port, VethEnd, VethPair
@@ -17,7 +14,6 @@ from testbed.network.script import Script
 SUBNET = IPv4Network("10.0.0.0/8")
 _MAX_DPID = 2**64 - 1
 _MAX_PORT = 0xFEFF
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -54,7 +50,7 @@ def _follow_script(network: Network, script: Script, hosts: list[str]) -> Number
     switches = [site.name for site in network.sites if nodes[site.name].kind == "switch"]
     replaced = []
 
-    def assign(label: str, wanted: Mapping[str, T | None], spares: Iterable[T]) -> dict[str, T]:
+    def assign[T](label: str, wanted: Mapping[str, T | None], spares: Iterable[T]) -> dict[str, T]:
         """Give each name the value that it wants, or an unused one if that is None or taken."""
         reserved = set(wanted.values())
         unused = (value for value in spares if value not in reserved)

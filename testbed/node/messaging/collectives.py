@@ -1,11 +1,9 @@
 """Transport-independent collective operations, built on point-to-point messages."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
@@ -15,7 +13,6 @@ from testbed.node.messaging.ring import Ring, Step
 from testbed.node.payload import Payload
 from testbed.node.processing_time import MessageProcessor
 
-T = TypeVar("T")
 ALL_TO_ALL_TAG = "\0all"
 """Suffix of the tags of an all-to-all."""
 
@@ -45,7 +42,7 @@ class CollectivesMixin:
             self, tag: str, sender: str | None = None, *, version: int | None = None, deadline: float | None = None
         ) -> Message: ...
 
-        async def wait_for(self, coro: Coroutine[Any, Any, T], description: str, timeout: float | None) -> T: ...
+        async def wait_for[T](self, coro: Coroutine[Any, Any, T], description: str, timeout: float | None) -> T: ...
 
     def _get_index(self, group: Sequence[str]) -> int:
         """Return this node's index in a group."""
@@ -53,7 +50,7 @@ class CollectivesMixin:
             raise ValueError(f"invalid group {list(group)}: members must be unique and include {self.name}")
         return list(group).index(self.name)
 
-    async def _execute(self, operation: Callable[[], Coroutine[Any, Any, T]], tag: str, timeout: float | None) -> T:
+    async def _execute[T](self, operation: Callable[[], Coroutine[Any, Any, T]], tag: str, timeout: float | None) -> T:
         return await self.wait_for(operation(), f"collective {tag!r}", timeout)
 
     async def _send_and_receive(

@@ -13,8 +13,6 @@ Both modes occur in published code: AD-PSGD in facebookresearch/stochastic_gradi
 sequentially, and BlueFog's pair_gossip sends them concurrently.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Heartbeat-based detection of peers that stop responding without resetting their connections."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any

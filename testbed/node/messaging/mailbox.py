@@ -1,7 +1,5 @@
 """Matching of incoming messages to pending receives."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Container, Iterable, Sequence

@@ -4,8 +4,6 @@ A peer is lost when its connection is reset or refused, until a restarted proces
 as lost while the failure detector suspects it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Sequence

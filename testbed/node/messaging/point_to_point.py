@@ -3,8 +3,6 @@
 Requests and replies use reserved tags and bypass the mailbox.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from itertools import count

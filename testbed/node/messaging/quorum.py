@@ -1,7 +1,5 @@
 """Quorum-based gather."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 

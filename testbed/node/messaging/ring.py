@@ -7,8 +7,6 @@ a split shard announces the number of pieces and the length of the shard in its 
 agree on the learning rate, the first piece of every shard also has the highest sample count that the sender has seen.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import defaultdict, deque

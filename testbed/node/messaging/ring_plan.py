@@ -17,8 +17,6 @@ Pacing ignores other traffic. It does not apply to `all_to_all`, or to the first
 queues need more pieces, and each is a recorded message that costs CPU time.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from dataclasses import dataclass

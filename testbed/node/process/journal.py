@@ -3,8 +3,6 @@
 Rows are encoded and appended in batches, which is cheaper. Flushed rows remain readable if the run crashes.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

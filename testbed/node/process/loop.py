@@ -5,8 +5,6 @@ sleep, so reading the clock once per wake-up is exact. This matters because a sy
 wall-clock time. `RealTimeLoop` is for the host, and depends on neither its architecture nor its kernel version.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import errno
@@ -14,7 +12,6 @@ import os
 import select
 import selectors
 import struct
-import sys
 import time
 from typing import Any
 
@@ -122,20 +119,6 @@ class HighResLoop(NodeLoop):
     def publish_time(self, target: memoryview[Any]) -> None:
         """Keep the time in a shared float, from which the host learns that the run advances."""
         self._high_res_selector.published_time = target
-
-    def run_forever(self) -> None:
-        """Run the loop. In a guest, avoid the `getpid` that `get_running_loop` makes before Python 3.12."""
-        if not SyscallBatch.supported or sys.version_info >= (3, 12):
-            super().run_forever()
-            return
-        original = asyncio.get_running_loop
-        for module in (asyncio, asyncio.events):
-            vars(module)["get_running_loop"] = lambda: self
-        try:
-            super().run_forever()
-        finally:
-            for module in (asyncio, asyncio.events):
-                vars(module)["get_running_loop"] = original
 
 
 class RealTimeSelector(selectors.EpollSelector):

@@ -4,8 +4,6 @@ The process communicates with its parent over two pipes. It reports its state as
 `limit_reached`, `ended`, `failed`). The parent sends `connect`, the start time and, optionally, an early stop time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

@@ -5,8 +5,6 @@ calls, in numbers that depend on the version of Python. With a private clock, on
 `private_clock.c` in the kernel's patch has the rules.
 """
 
-from __future__ import annotations
-
 import ctypes
 import time
 

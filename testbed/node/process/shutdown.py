@@ -1,7 +1,5 @@
 """Timer that stops a node at the time limit or on request."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import select

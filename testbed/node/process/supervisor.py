@@ -3,8 +3,6 @@
 The process outlives a crash: it resets its connections and discards the node, then creates a new one on recovery.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 A process is identified by its start time. A session comprises all connections between two processes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

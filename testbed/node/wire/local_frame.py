@@ -1,7 +1,5 @@
 """Frames for in-process delivery, which have the size of real frames but are not serialised and parsed."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Sending end of a connection. Frames are delivered in order and atomically."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket

@@ -1,7 +1,5 @@
 """The last frame of each message to and from a peer on a slow path; see `testbed.network.last_frame`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict, deque
 from collections.abc import Callable, Mapping

@@ -4,8 +4,6 @@ Each stripe is a frame with the message's tag, version and metadata. Every messa
 connection, so reassembly needs no sequence numbers.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Per-connection transmit counters from TCP_INFO."""
 
-from __future__ import annotations
-
 import socket
 import struct
 from dataclasses import dataclass

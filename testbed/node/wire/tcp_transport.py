@@ -5,8 +5,6 @@ messages, which avoids head-of-line blocking behind a model. With `streams` > 1,
 connections. Connections are unidirectional, and frame contents are opaque to the transport.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket

@@ -8,8 +8,6 @@ single read need not be copied. Padding emulates the message size of a larger mo
 HELLO frame at the start of each connection identifies the sender. Vectors are sent as raw float32, never pickled.
 """
 
-from __future__ import annotations
-
 import json
 import struct
 from dataclasses import dataclass

@@ -4,12 +4,8 @@ A real system sends ranks. Names are therefore sent as those of a preset, such a
 does not depend on what the hosts are called.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import Any, TypeVar, cast
-
-T = TypeVar("T")
+from typing import Any, cast
 
 
 class WireNames:
@@ -24,11 +20,11 @@ class WireNames:
         self._encoded.update(zip(taken, free, strict=True))
         self._decoded = {substitute: name for name, substitute in self._encoded.items()}
 
-    def encode(self, value: T) -> T:
+    def encode[T](self, value: T) -> T:
         """Return the form in which a name or metadata is sent."""
         return cast(T, _substitute(value, self._encoded)) if self._encoded and value else value
 
-    def decode(self, value: T) -> T:
+    def decode[T](self, value: T) -> T:
         """Return the value that the sender passed to `encode`, with lists for tuples as in JSON."""
         return cast(T, _substitute(value, self._decoded)) if self._decoded and value else value
 

@@ -3,8 +3,6 @@
 They affect only the outputs, so they are not stored with the runs.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from dataclasses import replace

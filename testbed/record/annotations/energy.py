@@ -3,8 +3,6 @@
 They affect only the energy analysis, so they are not part of the run spec.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The list of annotations, which every cache of results watches."""
 
-from __future__ import annotations
-
 import hashlib
 from pathlib import Path
 

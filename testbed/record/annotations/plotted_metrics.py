@@ -3,8 +3,6 @@
 Every run records them, so they are not stored with the runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Prices and total steps, stored in an experiment's `prices.json`. They are not part of the run spec."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

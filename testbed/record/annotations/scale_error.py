@@ -1,7 +1,5 @@
 """Estimated timing errors of `workload.scale`, stored in an experiment's `scale_error.json`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
@@ -51,7 +49,7 @@ def read_scale_errors(root: Path) -> dict[str, ScaleEstimate]:
     """Return an experiment's estimates by algorithm label; empty if the file is missing or corrupt."""
     try:
         return {label: deserialise(ScaleEstimate, error) for label, error in read_json(root / FILE).items()}
-    except (TypeError, ValueError, KeyError, AttributeError):
+    except TypeError, ValueError, KeyError, AttributeError:
         return {}
 
 

@@ -1,7 +1,5 @@
 """The selected settings that lie at the edge of their search. They are stored with the settings of tuning."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -31,7 +29,7 @@ def read_edges(root: Path, experiment: str) -> list[Edge]:
     try:
         stored = read_json(root / TUNING_FILE)[experiment][EDGES_KEY]
         return [Edge(str(item["label"]), str(item["key"]), float(item["value"]), str(item["wider"])) for item in stored]
-    except (LookupError, TypeError, ValueError):
+    except LookupError, TypeError, ValueError:
         return []
 
 

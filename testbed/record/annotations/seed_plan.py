@@ -3,8 +3,6 @@
 Without this file, every algorithm is meant to have every seed that any of them has.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path

@@ -3,8 +3,6 @@
 A run is selected unless this file lists it, so a directory without the file has all its runs selected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from functools import partial

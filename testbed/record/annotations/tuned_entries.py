@@ -3,8 +3,6 @@
 The key affects only the caveats, so it is not stored with the runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path

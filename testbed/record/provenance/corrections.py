@@ -1,7 +1,5 @@
 """The corrections of the testbed that a stored run predates."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from operator import itemgetter
@@ -51,7 +49,7 @@ def _only_answers_models(run: RunSpec, run_dir: Path) -> bool:
     """Return whether workers received nothing but models, and sent at most one update after each."""
     try:
         messages = read_rows(run_dir / "messages.parquet")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     min_size = max((message["bytes"] for message in messages), default=0) / 2
     unanswered = dict.fromkeys(run.network.workers, 0)

@@ -4,8 +4,6 @@ With native arithmetic, such runs differ only in rounding. Measured step times d
 arithmetic promises equal results, so neither is pooled across types.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import time

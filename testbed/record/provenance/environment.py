@@ -1,7 +1,5 @@
 """Software versions and host details recorded in `env.json`."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import platform

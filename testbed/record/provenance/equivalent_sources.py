@@ -1,7 +1,5 @@
 """Edits of built-in algorithms that change no run, such as a new trait, and therefore repeat none."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 EQUIVALENT_SOURCES = {

@@ -3,8 +3,6 @@
 The file is compared as plain YAML. Validating it would import the user's code, which loading results must not do.
 """
 
-from __future__ import annotations
-
 import os
 from functools import lru_cache
 from pathlib import Path
@@ -35,7 +33,7 @@ def read_source_path(root: Path) -> str:
     """Return the recorded file's path as `locate_source` gave it; empty if there is none."""
     try:
         return str(read_json(root / FILE)["file"]["path"])
-    except (KeyError, TypeError):  # not recorded, or corrupt
+    except KeyError, TypeError:  # not recorded, or corrupt
         return ""
 
 
@@ -52,7 +50,7 @@ def read_sections(root: Path) -> dict[str, str]:
     """Return the digests of the recorded file's sections; empty if there is none."""
     try:
         return {key: str(digest) for key, digest in read_json(root / FILE)["file"]["sections"].items()}
-    except (AttributeError, KeyError, TypeError):  # not recorded, or corrupt
+    except AttributeError, KeyError, TypeError:  # not recorded, or corrupt
         return {}
 
 
@@ -84,7 +82,7 @@ def describe_edited_file(root: Path) -> str:
         if entry["directory"] != root.name or not path.is_file():  # archived, or shared without the file
             return ""
         status = path.stat()
-    except (KeyError, TypeError, ValueError, OSError):  # not recorded, or corrupt
+    except KeyError, TypeError, ValueError, OSError:  # not recorded, or corrupt
         return ""
     try:
         current = _hash_file(path, status.st_mtime_ns, status.st_size)

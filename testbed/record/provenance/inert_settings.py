@@ -3,8 +3,6 @@
 These settings apply to all algorithms of an experiment, although each affects only some.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Detection of the files that look like a run's inputs, but that it writes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The command that reproduces an experiment, stored in `invocation.json`."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

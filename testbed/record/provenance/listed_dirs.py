@@ -1,7 +1,5 @@
 """Storage and comparison of the directories that a run listed."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterable, Mapping

@@ -3,8 +3,6 @@
 A run that mixed versions gets a digest that no content has, so the next command repeats it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Masking of the credentials that source code spells out, in any language. Lines keep their numbers."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable
 from contextlib import suppress

@@ -4,8 +4,6 @@ A run begins with the files that discovery found. When it ends, those that it ne
 that it read are added. If the system could not report every open, the discovered files stay.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Comparison of a finished run's manifest with the user's files as they are now."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterable, Mapping

@@ -3,8 +3,6 @@
 A program usually resumes if its checkpoint exists. That test opens no file, so nothing else records it.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -4,8 +4,6 @@ A worker mirrors the client's paths below one directory, so relative paths betwe
 (dataset arrays, model sizes) are reused until the code changes.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import platform
@@ -14,7 +12,6 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TypeAlias
 
 from testbed.errors import UserError
 from testbed.paths import ALGORITHMS
@@ -31,7 +28,7 @@ from testbed.usercode.search import find_spec, is_library, is_library_path, pin_
 from testbed.workload.datasets.user.loader import list_read_files
 from testbed.workload.datasets.user.refresh import list_loader_variables
 
-Files: TypeAlias = Mapping[str, bytes]
+type Files = Mapping[str, bytes]
 """File contents by relative path."""
 MAX_INPUT_BYTES = 100_000_000
 """Maximum size of an input that is sent with every run. Larger ones must be on the workers."""

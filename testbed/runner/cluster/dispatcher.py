@@ -3,8 +3,6 @@
 Results are written atomically by the client, so a run can be retried safely if its worker is lost.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import time
@@ -181,7 +179,7 @@ class ClusterEngine:
             return
         try:
             response = remote.future.result(timeout=TRANSFER_TIMEOUT)
-        except (KilledWorker, CancelledError, TimeoutError):
+        except KilledWorker, CancelledError, TimeoutError:
             response = None
         except Exception as error:
             self._fail(key, f"{remote.address}: {error}")

@@ -1,7 +1,5 @@
 """Execution of runs on a Dask cluster."""
 
-from __future__ import annotations
-
 import logging
 import socket
 import time

@@ -1,7 +1,5 @@
 """Machine fingerprints: the versions and digests that must match for results to be machine-independent."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import platform
@@ -11,7 +9,6 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeAlias
 
 from testbed.compute.determinism import NATIVE, PORTABLE
 from testbed.compute.numerics_fingerprint import NUMPY, compute_numerics_fingerprint
@@ -23,7 +20,7 @@ from testbed.spec.run import AlgorithmConfig, RunSpec
 from testbed.system.atomic_write import write_atomically
 from testbed.workload.backends.base import needs_torch
 
-Fingerprint: TypeAlias = Mapping[str, str]
+type Fingerprint = Mapping[str, str]
 """Versions and digests, keyed by display name."""
 MISSING = "missing"
 NUMERICS_KEY = "the CPU numerics digest"

@@ -1,7 +1,5 @@
 """Request handlers that run on a Dask worker's machine: probing the host and executing a run."""
 
-from __future__ import annotations
-
 import json
 import platform
 import time

@@ -4,8 +4,6 @@ It holds the files that the client sent. Whatever else the client has beside the
 to the same path on the worker.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import re

@@ -1,7 +1,5 @@
 """Division of the Dask workers' cores and memory among runs. A run keeps its share until it ends."""
 
-from __future__ import annotations
-
 import platform
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The modules that a worker's fork server imports once. The client lists them, as only it knows all the runs."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """A Dask scheduler and workers that only the holders of a temporary key can reach."""
 
-from __future__ import annotations
-
 import logging
 import subprocess
 import tempfile

@@ -1,7 +1,5 @@
 """Atomic storage of results received from a Dask worker."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Mapping

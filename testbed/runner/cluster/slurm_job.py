@@ -1,7 +1,5 @@
 """A private Dask cluster within the current Slurm job: a scheduler in this process, and a worker in each task."""
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import logging

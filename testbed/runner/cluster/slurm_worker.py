@@ -3,8 +3,6 @@
 `python -m testbed.runner.cluster.slurm_worker ADDRESS` reads its key from standard input, and ends with its scheduler.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

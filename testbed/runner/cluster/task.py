@@ -4,8 +4,6 @@ The subprocess imports the code currently on disk, even under a long-lived worke
 imports take longer than a short run, so it serves further requests of the same command.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import threading
@@ -83,7 +81,7 @@ def run_task(request: dict[str, Any]) -> Any:
                     is_reusable = bool(child.topic)
                     return payload
                 worker.log_event(request["topic"], payload)
-    except (EOFError, OSError):
+    except EOFError, OSError:
         raise TaskError(f"task process exited with code {child.process.wait(TERMINATION_TIMEOUT)}") from None
     finally:
         if is_reusable:

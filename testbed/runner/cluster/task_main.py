@@ -4,8 +4,6 @@
 ("event", text) messages followed by one ("response", value).
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import signal
@@ -45,7 +43,7 @@ def _receive(pipe: Connection) -> Any:
     """Return the next request, or None if the worker has none."""
     try:
         return pipe.recv()
-    except (EOFError, ConnectionResetError):
+    except EOFError, ConnectionResetError:
         return None
 
 

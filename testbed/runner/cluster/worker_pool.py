@@ -1,7 +1,5 @@
 """The pool of Dask workers whose fingerprints match the local machine."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The axis values of a stored sweep, for results that are read without their experiment file."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from pathlib import Path

@@ -4,8 +4,6 @@ Each directory of outputs records the digest of every file that was written to i
 time. A file with another digest is the user's. So may be one without a state, which an earlier version wrote.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 from collections.abc import Collection, Iterable, Iterator

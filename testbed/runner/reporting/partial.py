@@ -1,7 +1,5 @@
 """The note that marks the outputs of a command as partial, because it compares only a part of its experiment."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING
 

@@ -3,8 +3,6 @@
 The record is in the user's cache directory, because results may come from someone else.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import pickle
@@ -13,7 +11,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from importlib.metadata import version
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from testbed.analysis.outputs import Outputs
 from testbed.errors import IncompleteError, UserError
@@ -28,7 +26,7 @@ from testbed.system.atomic_write import write_atomically
 if TYPE_CHECKING:
     from testbed.analysis.report.section import SectionBuilder
 
-    ReportWriter: TypeAlias = Callable[[DirectoryComparison, Sequence[SectionBuilder]], Iterable[Path]]
+    type ReportWriter = Callable[[DirectoryComparison, Sequence[SectionBuilder]], Iterable[Path]]
 
 LIBRARIES = ("matplotlib", "numpy", "pandas", "plotly")
 

@@ -1,7 +1,5 @@
 """The evaluation interval or the seeds that would settle an uncertain result."""
 
-from __future__ import annotations
-
 import shlex
 from decimal import Decimal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The refusal to mix finished runs with changed settings, and the commands that resolve it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from testbed.errors import UserError

@@ -1,7 +1,5 @@
 """Loading, updating and consistency checks of an experiment's finished runs."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 The order is numeric. A run records this only if sorting the names as text, as earlier versions did, would differ.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 

@@ -5,8 +5,6 @@ with those of other files that share its name. Runs that can no longer be compar
 selection. No run leaves the disk.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 from collections.abc import Collection
@@ -14,7 +12,7 @@ from contextlib import suppress
 from dataclasses import replace
 from itertools import product
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from testbed.errors import UserError, skip_if_read_only
 from testbed.listing import format_count
@@ -40,7 +38,7 @@ if TYPE_CHECKING:
     from testbed.spec.run import RunSpec
 
 log = logging.getLogger(__name__)
-Keys: TypeAlias = set[tuple[str, int]]
+type Keys = set[tuple[str, int]]
 """The label and seed of some runs in one directory."""
 
 

@@ -3,8 +3,6 @@
 The pooling rules are in `testbed.record.provenance.pooling`.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import pickle
@@ -14,7 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from testbed.errors import UserError
 from testbed.listing import format_count
@@ -45,7 +43,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-KeepRule: TypeAlias = Callable[[str], bool]
+type KeepRule = Callable[[str], bool]
 """Function that says, given an algorithm's label, whether the rest of its search allows keeping an earlier version."""
 
 

@@ -1,7 +1,5 @@
 """The files that record tuning. A command replaces the records of its own entries, and keeps those of the others."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

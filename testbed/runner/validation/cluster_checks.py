@@ -1,7 +1,5 @@
 """Checks of `--cluster`, and of its absence in a Slurm job."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from testbed.runner.reuse.staleness import warn_once

@@ -1,7 +1,5 @@
 """Refusals to simulate an experiment whose question is about settings that the sim engine ignores."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from itertools import combinations

@@ -1,7 +1,5 @@
 """Estimation and storage of the timing error that `workload.scale` causes in an experiment."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import logging

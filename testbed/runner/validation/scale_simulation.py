@@ -3,8 +3,6 @@
 The entry point reads pickled (scaled, full-size) run pairs from stdin and prints a JSON estimate for each.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import os

@@ -1,7 +1,5 @@
 """Smoke test that catches errors in custom algorithms before long runs start."""
 
-from __future__ import annotations
-
 import pickle
 import sys
 import tempfile

@@ -1,7 +1,5 @@
 """Inspection of an experiment's data and initial model, for the warnings that precede its runs."""
 
-from __future__ import annotations
-
 import io
 import time
 from collections.abc import Sequence
@@ -63,7 +61,7 @@ def _inspect(runs: Sequence[RunSpec], *, may_use_torch: bool) -> WorkloadPreview
         if not needs_torch(first) or (may_use_torch and is_custom):
             with redirect_stderr(io.StringIO()):  # the runs show what loading the model prints
                 scores = call_workload_code(list_workload_code(workload), _score_initial_model, first)
-    except (UserError, ValueError):  # a missing device or an empty shard, which is reported where it is needed
+    except UserError, ValueError:  # a missing device or an empty shard, which is reported where it is needed
         return WorkloadPreview(describe_data(first))
     return WorkloadPreview(describe_data(first), scores, samples)
 

@@ -1,7 +1,5 @@
 """The step time in a sweep over the batch size."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Names of experiments, which also name their results directories."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from pathlib import Path

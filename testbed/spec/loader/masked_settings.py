@@ -1,7 +1,5 @@
 """Masking of credentials in settings as the user wrote them: in a matrix, after `--set` or in a Python call."""
 
-from __future__ import annotations
-
 import ast
 import json
 import re

@@ -1,7 +1,5 @@
 """Warnings about a key of the network that replaces what another one says."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The location and contents of an experiment file at the time that it was read."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Loading of an experiment file as a sweep, with one experiment per matrix cell."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Warnings and notes about an experiment's optimisers and schedules, which need its keys as they were written."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from typing import Any

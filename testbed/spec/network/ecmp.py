@@ -4,8 +4,6 @@ The lowest `connection_bandwidth` of the equal paths applies to all of them. The
 engine and algorithm. The analysis does not know them, so it names no bottleneck link.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from testbed.network.model import Network

@@ -4,10 +4,8 @@ If any queue marks, all hosts negotiate ECN. CUBIC and Reno treat a mark like a 
 marked packets, and BBR ignores marks. Events do not change a threshold.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import Annotated, Any, TypeAlias
+from typing import Annotated, Any
 
 from pydantic import Field, PlainValidator
 
@@ -31,7 +29,7 @@ def _parse_ecn(value: object) -> bool | int:
     return threshold
 
 
-Ecn: TypeAlias = Annotated[bool | int, PlainValidator(_parse_ecn), Field(examples=["100 kB"])]
+Ecn = Annotated[bool | int, PlainValidator(_parse_ecn), Field(examples=["100 kB"])]
 """The marking threshold of a FIFO in bytes, or whether RED or fq_codel marks the packets that it would drop."""
 
 

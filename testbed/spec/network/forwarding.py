@@ -7,8 +7,6 @@ controller: {use: ./app.py, static_arp: true, warmup: 10 s}
 Applications are parsed here, but only the controller's process imports them.
 """
 
-from __future__ import annotations
-
 import ast
 import os
 import re
@@ -16,7 +14,7 @@ import warnings
 from collections import Counter
 from dataclasses import replace
 from pathlib import Path
-from typing import Annotated, Any, Literal, TypeAlias
+from typing import Annotated, Any, Literal
 
 from pydantic import Field, PlainValidator, ValidationInfo
 
@@ -29,7 +27,7 @@ from testbed.spec.parsing.section import Section, accepts
 from testbed.spec.parsing.spelling import is_keyword
 from testbed.spec.parsing.units import Duration
 
-Forwarding: TypeAlias = Annotated[Literal["routed", "sdn"], Field(examples=["sdn"])]
+Forwarding = Annotated[Literal["routed", "sdn"], Field(examples=["sdn"])]
 """Forwarding mode: `routed` (Linux routers with static routes) or `sdn` (Open vSwitch with a rerouting controller)."""
 MAX_WARMUP = 300
 """Maximum warm-up in seconds. A run that is silent for much longer counts as hung."""
@@ -108,7 +106,7 @@ def with_project(controller: Controller, base_dir: Path | None) -> Controller:
     return replace(controller, project=os.path.relpath(base_dir.resolve(), home))
 
 
-ControllerKey: TypeAlias = Annotated[Controller | None, PlainValidator(_parse_controller), Field(examples=["./app.py"])]
+ControllerKey = Annotated[Controller | None, PlainValidator(_parse_controller), Field(examples=["./app.py"])]
 
 
 def with_controller(network: Network, controller: Controller | None, keys: set[str]) -> Network:

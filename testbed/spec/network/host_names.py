@@ -3,8 +3,6 @@
 The functions take values that have not been validated, and leave anything unexpected to the section's own checks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

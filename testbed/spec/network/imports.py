@@ -6,12 +6,10 @@ units: {rtt: us}
 where: {protocol: icmp}
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from decimal import Decimal
 from pathlib import Path
-from typing import Annotated, Any, ClassVar, TypeVar
+from typing import Annotated, Any, ClassVar
 
 from pydantic import Field, ValidationInfo, field_validator
 
@@ -28,8 +26,6 @@ from testbed.spec.parsing.mapping import UNIT, ColumnMapping
 from testbed.spec.parsing.paths import read_relative
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration, Rate
-
-T = TypeVar("T")
 
 
 class ImportKeys(Section):
@@ -115,7 +111,7 @@ def _format_unknown_quantity(name: str, choices: tuple[str, ...]) -> str:
     return format_unknown(name, "a quantity of this file", choices)
 
 
-def import_file(
+def import_file[T](
     value: Any, info: ValidationInfo, load: Callable[[Path, ColumnMapping, Any], T], option: str, kind: str
 ) -> T:
     """Load the file `value` with the section's column mapping.

@@ -7,8 +7,6 @@ RTT, and is not scaled. It does not delay heartbeats, cross traffic or messages 
 keeps the socket's buffer full pays it only once.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Annotated, Self
 

@@ -1,7 +1,5 @@
 """The hosts that `server` and `workers` select or create, when they give sites or counts instead of hosts."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace

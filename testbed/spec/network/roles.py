@@ -4,12 +4,10 @@ A host with a role remains a worker. The exception is a server in a `sites` netw
 `workers`. In presets, `w1`, `w2`, ... are always workers.
 """
 
-from __future__ import annotations
-
 import keyword
 from collections.abc import Callable, Mapping
 from dataclasses import replace
-from typing import Annotated, Any, TypeAlias
+from typing import Annotated, Any
 
 from pydantic import Field, PlainValidator
 
@@ -46,7 +44,7 @@ def _check_role(role: str, hosts: Any) -> list[Issue]:
     return issues
 
 
-Roles: TypeAlias = Annotated[dict[str, tuple[str, ...]], PlainValidator(_parse_roles), Field(examples=[EXAMPLE])]
+Roles = Annotated[dict[str, tuple[str, ...]], PlainValidator(_parse_roles), Field(examples=[EXAMPLE])]
 """Hosts of each explicitly placed role, in rank order."""
 
 

@@ -1,7 +1,5 @@
 """The `network.tcp` section, which applies to all connections."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Annotated, Literal
 

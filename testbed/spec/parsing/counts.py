@@ -1,7 +1,5 @@
 """Parsing of counts, such as `1.5B` parameters or `100k` steps."""
 
-from __future__ import annotations
-
 import re
 from decimal import Decimal
 from typing import Any

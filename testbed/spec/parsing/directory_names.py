@@ -1,7 +1,5 @@
 """Validation of experiment, algorithm and program names, which are used as directory names."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 

@@ -1,7 +1,5 @@
 """Recognition of the references that need an importer, without loading one."""
 
-from __future__ import annotations
-
 import re
 from importlib import resources
 from typing import Any

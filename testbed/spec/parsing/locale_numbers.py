@@ -3,8 +3,6 @@
 An ambiguous number such as "1.234" is resolved from the other numbers in its table, or rejected.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable
 from decimal import Decimal

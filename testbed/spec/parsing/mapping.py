@@ -3,8 +3,6 @@
 A hint contains a value only if the file supports it. Otherwise it has a placeholder, which is rejected if it is copied.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator, Mapping

@@ -1,15 +1,11 @@
 """Loading of files referenced by relative path from another file."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from testbed.spec.parsing.diagnostics import SpecError, quote, wrap_spec_error
-
-T = TypeVar("T")
 
 
 def is_file(path: Path) -> bool:
@@ -17,7 +13,7 @@ def is_file(path: Path) -> bool:
     return os.path.isfile(path)
 
 
-def read_relative(value: Any, base_dir: Path | None, read: Callable[[Path], T], kind: str) -> T:
+def read_relative[T](value: Any, base_dir: Path | None, read: Callable[[Path], T], kind: str) -> T:
     """Call `read` on the path `value`, relative to `base_dir`. `kind` describes the file in error messages."""
     base_dir = base_dir or Path()
     if not isinstance(value, str) or not is_file(base_dir / value):

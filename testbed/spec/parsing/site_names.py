@@ -3,8 +3,6 @@
 Kernel interface names are derived separately, in `testbed.network.planner`.
 """
 
-from __future__ import annotations
-
 import unicodedata
 from collections import Counter
 from collections.abc import Sequence

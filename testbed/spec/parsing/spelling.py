@@ -1,7 +1,5 @@
 """The spellings that every key accepts: names of choices in any case, and counts such as `10k`."""
 
-from __future__ import annotations
-
 import re
 import types
 from collections.abc import Iterable, Iterator

@@ -1,9 +1,6 @@
 """What the importers of traces return, and the quantities that their columns can have."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from testbed.network.dynamics import Steps
 
@@ -12,7 +9,7 @@ LINK_QUANTITIES = ("time", "duration", "bandwidth", "up", "down", "bytes", "rtt"
 AVAILABILITY_QUANTITIES = ("time", "end", "duration", "host", "state")
 """Valid keys of the column mapping of an availability trace."""
 
-Outages: TypeAlias = tuple[tuple[float, float], ...]
+Outages = tuple[tuple[float, float], ...]
 """Start and end in seconds of each period in which a machine is unavailable. The last may end at infinity."""
 
 

@@ -4,8 +4,6 @@
 "mbps" usually means megabits but means megabytes in `tc`, and `iperf` uses KBytes for 1024 bytes.
 """
 
-from __future__ import annotations
-
 import re
 
 _PER_SECOND = re.compile(r"\s*(?:/|\bper\b)\s*(?:s|secs?|seconds?)\b")

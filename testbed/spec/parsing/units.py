@@ -5,8 +5,6 @@ are rejected. `kB` is 1000 bytes and `KiB` is 1024. Conversion uses decimal arit
 nearest to 0.00001 without double rounding.
 """
 
-from __future__ import annotations
-
 import difflib
 import math
 import re

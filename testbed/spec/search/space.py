@@ -1,7 +1,5 @@
 """Quasi-random sampling of hyperparameter configurations."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Callable, Iterable, Iterator, Sequence

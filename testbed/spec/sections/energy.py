@@ -10,8 +10,6 @@
 This section affects only the analysis, not the runs.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Annotated, Any
 

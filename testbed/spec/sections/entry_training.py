@@ -3,8 +3,6 @@
 The keys are merged into the `workload` section, which is then validated again. They therefore accept the same values.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Execution sections of an experiment: engine settings and containers."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The `gpu` section of a device profile, from which `compute.device` charges the operators of programs."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from pydantic import Field, PlainValidator

@@ -1,8 +1,6 @@
 """The `workload.metrics` key, such as `[auc, {function: ./custom.py:recall, direction: max}]`."""
 
-from __future__ import annotations
-
-from typing import Annotated, Any, Literal, TypeAlias
+from typing import Annotated, Any, Literal
 
 from pydantic import BeforeValidator, Field, PlainValidator, ValidationInfo
 
@@ -64,7 +62,7 @@ def _to_list(value: Any) -> Any:
     return value if isinstance(value, list) else [value]
 
 
-MetricsKey: TypeAlias = Annotated[
+MetricsKey = Annotated[
     list[Annotated[MetricConfig, PlainValidator(_parse_metric)]],
     BeforeValidator(_to_list),
     Field(examples=["[auc, f1]"]),

@@ -7,8 +7,6 @@ optimizer: ./custom.py:optimisers   a function, which gets the model instead of 
 optimizer: model                    `configure_optimizers`; the default for a Lightning module
 """
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Collection, Mapping
@@ -62,7 +60,7 @@ def parse_options(value: Any) -> dict[str, Any]:
         raise field_error('is passed to the optimiser anyway; set "lr" beside "optimizer".', "lr")
     try:
         json.dumps(value, allow_nan=False)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise value_error("numbers, strings, Booleans and lists", value) from None
     return dict(value)
 

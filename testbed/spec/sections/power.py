@@ -3,8 +3,6 @@
 {computing: 10 W, waiting: 3 W, sent: 5 J/MB, received: 4 J/MB}
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated
 

@@ -4,8 +4,6 @@ prices: {device_hour: 2.5, gb_between_sites: 0.02, currency: USD}
 total_steps: 100k
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Annotated, Any, Self

@@ -10,8 +10,6 @@
 `testbed measure-step --output` generates such a file. The built-in profiles are in `profiles.yaml`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from functools import cache

@@ -1,13 +1,11 @@
 """The `programs` section: external distributed programs that run unmodified on the emulated network."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex
 from collections.abc import Sequence
 from datetime import UTC, date, datetime
-from typing import Annotated, Any, TypeAlias
+from typing import Annotated, Any
 
 from pydantic import BeforeValidator, Field, PlainValidator, TypeAdapter, ValidationInfo, field_validator
 
@@ -159,5 +157,5 @@ def _derive_label(programs: Sequence[ProgramSpec]) -> str:
 
 
 EXAMPLE = "[python train.py]"
-Programs: TypeAlias = Annotated[tuple[AlgorithmConfig, ...], PlainValidator(_parse_programs), Field(examples=[EXAMPLE])]
+Programs = Annotated[tuple[AlgorithmConfig, ...], PlainValidator(_parse_programs), Field(examples=[EXAMPLE])]
 """Program groups, each of which is run like an algorithm."""

@@ -1,7 +1,5 @@
 """The `seeds` of an experiment: a list, one number, a range, or `auto`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The `compression` and `aggregation` keys, used in the `compute` section and in device profiles."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from pydantic import Field, PlainValidator

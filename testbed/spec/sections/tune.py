@@ -1,7 +1,5 @@
 """The `tune` section: a grid of learning rates, or a search with an equal number of trials for each algorithm."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Literal, Self
 
 from pydantic import AfterValidator, Field, PlainValidator, TypeAdapter, field_validator, model_validator

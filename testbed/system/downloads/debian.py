@@ -4,8 +4,6 @@ apt runs with a private source list and state directory. It therefore applies th
 verifies Debian's signatures, but changes nothing in the system.
 """
 
-from __future__ import annotations
-
 import io
 import shutil
 import subprocess

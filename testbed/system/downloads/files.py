@@ -1,7 +1,5 @@
 """File downloads over HTTP, with checksums and timeouts. An interrupted download resumes."""
 
-from __future__ import annotations
-
 import email.utils
 import gzip
 import hashlib
@@ -64,7 +62,7 @@ def hash_gunzipped(file: IO[bytes]) -> str:
     """Return the SHA-256 of a gzip file's content, which recompression does not change. Other data is hashed as is."""
     try:
         return hash_stream(gzip.GzipFile(fileobj=file, mode="rb"))
-    except (EOFError, gzip.BadGzipFile, zlib.error):
+    except EOFError, gzip.BadGzipFile, zlib.error:
         file.seek(0)
         return hash_stream(file)
 
@@ -226,7 +224,7 @@ class _Download:
             size = _get_size(file)
             try:
                 self._request_rest(file)
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 if _get_size(file) > size:
                     retries = 0
                     continue
@@ -292,7 +290,7 @@ def _read_retry_after(error: urllib.error.HTTPError) -> float | None:
     try:
         date = email.utils.parsedate_to_datetime(value)
         return max(date.replace(tzinfo=date.tzinfo or UTC).timestamp() - time.time(), RETRY_DELAY)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 

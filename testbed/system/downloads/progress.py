@@ -1,7 +1,5 @@
 """The progress of a download, as one line on a terminal. Nothing is written to a file or a pipe."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 

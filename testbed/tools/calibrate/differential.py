@@ -1,7 +1,5 @@
 """Seeded random transfer experiments and their analytic times, for differential testing of the engines."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from dataclasses import dataclass

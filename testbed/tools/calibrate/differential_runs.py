@@ -1,7 +1,5 @@
 """Run generated transfer experiments on the virtual and sim engines, and compare their times."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace

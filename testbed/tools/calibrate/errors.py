@@ -4,8 +4,6 @@ Workers are compared at the end of the last step that they completed on both eng
 engines, so any difference is due to the network.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

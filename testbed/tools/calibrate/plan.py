@@ -1,7 +1,5 @@
 """Selection of calibration runs: the experiment's first seed, plus probes on its network."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import permutations

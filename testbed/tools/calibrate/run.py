@@ -1,7 +1,5 @@
 """Calibration of the sim engine by executing the same runs and probes on the virtual engine."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Table comparing simulated and emulated times."""
 
-from __future__ import annotations
-
 from rich.box import SIMPLE_HEAD
 from rich.table import Table
 from rich.text import Text

@@ -1,7 +1,5 @@
 """Scalable SVG line charts. Path coordinates are in thousandths of the plot area."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -180,7 +178,7 @@ def plot_sweep_panels(sweep: SweepSummary) -> list[Chart]:
             segments = [[(round(10 * x), round(10 * y)) for x, y in (a, b)] for a, b in pairwise(points) if a and b]
             style, path = replace(styles[label], name=names[label]), "".join(map(_format_path, segments))
             lines.append(Line(style, path, "", points=tuple(filter(None, points))))
-        x_ticks = tuple(map(Tick, xs, panel.ticks))[:: -(-len(xs) // MAX_TICKS)]
+        x_ticks = tuple(map(Tick, xs, panel.ticks, strict=False))[:: -(-len(xs) // MAX_TICKS)]
         y_ticks = tuple(Tick(to_y(level), _format_tick(level)) for level in levels)
         title = ", ".join(filter(None, [quantity, panel.title]))
         charts.append(Chart(title, tuple(lines), (), x_ticks, y_ticks, x_label=panel.x_label))

@@ -1,7 +1,5 @@
 """Validation of the Host header, which keeps other websites from reading results through DNS rebinding."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from fnmatch import fnmatchcase
 from ipaddress import ip_address

@@ -1,7 +1,5 @@
 """Comparison of link settings between experiments, which may have different topologies."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from testbed.analysis.quantities import MISSING

@@ -1,7 +1,5 @@
 """The overview page: one card per experiment, sweep or `advise`, with its headline, thumbnail and run status."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
@@ -235,7 +233,7 @@ def build_sweep(root: Path, experiments: Iterable[Experiment]) -> SweepSummary |
         return None
     try:
         values = find_axis_values(root, finished)
-    except (OSError, ValueError, KeyError, UserError):  # a file with the axis values is corrupt
+    except OSError, ValueError, KeyError, UserError:  # a file with the axis values is corrupt
         return None
     if len({tuple(axes) for axes in values.values()}) > 1:  # the matrix has changed
         return None

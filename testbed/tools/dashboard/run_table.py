@@ -1,7 +1,5 @@
 """The table of runs, with a row for each run of any number of experiments."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from pathlib import Path

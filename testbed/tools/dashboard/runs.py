@@ -1,7 +1,5 @@
 """Discovery of runs and their status, without reading their Parquet tables."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Web application that renders a page for each results directory and serves its files."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re
@@ -233,7 +231,7 @@ class _Pages:
         root = self._index.root
         try:
             resolved = (root / path.strip("/")).resolve(strict=True)
-        except (OSError, ValueError, RuntimeError):  # RuntimeError: symlink loop
+        except OSError, ValueError, RuntimeError:  # RuntimeError: symlink loop
             raise HTTPException(404) from None
         if not resolved.is_relative_to(root) or any(part.startswith(".") for part in resolved.relative_to(root).parts):
             raise HTTPException(404)

@@ -1,7 +1,5 @@
 """Warnings about measurements that a network file cannot be trusted to reflect."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import permutations
 

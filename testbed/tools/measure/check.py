@@ -4,8 +4,6 @@ The slowest path decides the time, so the check says little about much faster on
 start, so the real time is too short if a busy host starts some of them late.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial

@@ -1,7 +1,5 @@
 """Properties of a path, estimated from its tests. Rates are goodputs in bit/s, and times are in seconds."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

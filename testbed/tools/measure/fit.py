@@ -14,8 +14,6 @@ Each pair is tested in both directions, and goodputs are the receiver's. The val
     a site of many hosts  hosts within 2 ms of each other, which are tested together to find their shared uplink
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace

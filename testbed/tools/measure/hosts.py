@@ -1,7 +1,5 @@
 """The hosts that the user names, and the ssh command that reaches them."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 import shutil

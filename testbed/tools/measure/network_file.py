@@ -1,7 +1,5 @@
 """The commented YAML file of a measured network."""
 
-from __future__ import annotations
-
 import json
 import re
 import textwrap

@@ -1,7 +1,5 @@
 """What remains to be measured, which the user sees before any host is contacted."""
 
-from __future__ import annotations
-
 import math
 import os
 from datetime import date

@@ -6,8 +6,6 @@ test: up to 3.9, a receiving client ignores it, and from 3.16, it is checked onl
 Each server serves one test, and stops when its ssh connection closes. If that is lost silently, its timeout ends it.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import time

@@ -1,19 +1,16 @@
 """The raw measurements, which are saved after each test. Rates are in bit/s, times in seconds and sizes in bytes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import combinations, pairwise
 from pathlib import Path
 from statistics import median
-from typing import TypeAlias
 
 from pydantic import BaseModel, ValidationError
 
 from testbed.errors import UserError, convert_write_errors
 from testbed.system.atomic_write import write_atomically
 
-Pair: TypeAlias = tuple[str, str]
+type Pair = tuple[str, str]
 """The names of a sending and a receiving host."""
 MAX_SITE_RTT = 0.002
 """Largest RTT between the hosts of one site."""

@@ -1,7 +1,5 @@
 """What to measure, and the time and traffic that it needs."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

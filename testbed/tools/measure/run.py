@@ -1,7 +1,5 @@
 """`testbed network measure`: measure the hosts, write their network file, and check it."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """A shell on a remote host, which runs jobs with a timeout over one ssh connection."""
 
-from __future__ import annotations
-
 import math
 import os
 import select

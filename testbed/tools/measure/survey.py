@@ -5,8 +5,6 @@ plus 10%. iperf3 discards what is in its send buffer when it finishes, so in the
 the message, and the emulation sends as much as arrived.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing

@@ -1,7 +1,5 @@
 """The one set of TCP settings that stands for all hosts in a network file."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import permutations

@@ -4,8 +4,6 @@ The host's other traffic counts too. An iperf3 that ignores its size can exceed 
 two readings.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 

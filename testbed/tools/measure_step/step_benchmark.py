@@ -3,8 +3,6 @@
 Steps are CPU-bound, so they are measured in thread CPU time to exclude interference from other processes.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from concurrent.futures import ProcessPoolExecutor

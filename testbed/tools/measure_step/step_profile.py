@@ -1,7 +1,5 @@
 """Generation of device profiles, as used by `compute: {step: ./laptop.yaml}`."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Throughput benchmark for setting `compute.compression` and `compute.aggregation`."""
 
-from __future__ import annotations
-
 import statistics
 import time
 from collections.abc import Callable

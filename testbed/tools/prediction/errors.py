@@ -1,7 +1,5 @@
 """The errors of predicted round times and times to target, and whether the predicted ranking held."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from itertools import permutations

@@ -1,7 +1,5 @@
 """The figure of predicted and real learning curves, round times and times to target."""
 
-from __future__ import annotations
-
 import math
 import textwrap
 from collections.abc import Mapping, Sequence

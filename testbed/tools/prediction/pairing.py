@@ -1,7 +1,5 @@
 """Selection of the emulated or simulated runs that predict the real ones: those with the same settings and code."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The last output of a run on real hosts: what emulation or simulation had predicted, beside what happened."""
 
-from __future__ import annotations
-
 import logging
 from pathlib import Path
 

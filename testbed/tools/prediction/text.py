@@ -1,7 +1,5 @@
 """The table of predicted and real times, and the sentence on the ranking."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """The stage of `testbed advise`, and the wall-clock time that all of its stages still need."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The atlas: algorithm rankings across a suite of networks and workloads (`testbed atlas`)."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 from pathlib import Path

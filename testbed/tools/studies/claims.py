@@ -1,7 +1,5 @@
 """Evaluation of published claims against finished runs (`testbed claims`)."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Measured speedups with their intervals, next to the speedups that a paper claims."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 

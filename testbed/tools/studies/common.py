@@ -1,7 +1,5 @@
 """Shared helpers for generating Markdown pages from completed experiments."""
 
-from __future__ import annotations
-
 import hashlib
 import math
 import shlex

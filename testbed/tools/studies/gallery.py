@@ -1,7 +1,5 @@
 """Generation of the experiment gallery from stored results (`testbed gallery`)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from itertools import takewhile

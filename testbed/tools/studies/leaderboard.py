@@ -1,12 +1,9 @@
 """Ranking of an algorithm against the stored results of a sweep."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from dataclasses import astuple, dataclass
 from pathlib import Path
-from typing import TypeAlias
 
 import pandas as pd
 
@@ -18,7 +15,7 @@ from testbed.analysis.sweep import AxisValues, SweepSummary, get_axis_column
 from testbed.analysis.text.formatting import unescape_formula
 from testbed.spec.parsing.key_aliases import find_spelling
 
-ReferenceTimes: TypeAlias = dict[tuple[tuple[str, str], ...], dict[str, Estimate]]
+type ReferenceTimes = dict[tuple[tuple[str, str], ...], dict[str, Estimate]]
 """Time to target, keyed by configuration and then by algorithm."""
 NOT_REACHED = Estimate(math.inf, math.inf, math.inf)
 _TIME_COLUMNS = ["time", "low", "high"]

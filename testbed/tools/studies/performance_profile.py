@@ -1,7 +1,5 @@
 """Performance profiles (Dolan and More 2002), which compare algorithms across the configurations of a sweep."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from statistics import fmean

@@ -1,7 +1,5 @@
 """Performance profiles of the algorithms in a sweep."""
 
-from __future__ import annotations
-
 from matplotlib.backends.backend_agg import FigureCanvasAgg
 from matplotlib.figure import Figure
 from matplotlib.ticker import PercentFormatter

@@ -4,8 +4,6 @@ A summary is a JSON file with the statistics of every configuration, the selecte
 detect that it is out of date: the revision of every component, and digests of the experiment and the guest kernel.
 """
 
-from __future__ import annotations
-
 import csv
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """Agreement between two engines on the ranking of the algorithms in a sweep."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from dataclasses import dataclass

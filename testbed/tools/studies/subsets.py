@@ -1,7 +1,5 @@
 """Experiments that run only some of a file's algorithms, or other ones, with the file's tuning budget."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Digests of runs, which any change of their trajectory moves. A time to target often survives such a change."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Minimal writer for the Chrome Trace Event Format."""
 
-from __future__ import annotations
-
 import json
 import math
 from itertools import count

@@ -1,7 +1,5 @@
 """Trace events for nodes: a slice per span and a flow arrow per delivered message."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass

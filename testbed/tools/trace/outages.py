@@ -1,7 +1,5 @@
 """Trace events for failures: a slice per outage and an instant event per change of membership."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pandas as pd

@@ -3,18 +3,15 @@
 All times are integer microseconds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from heapq import heappop, heappush
-from typing import TypeAlias
 
 import numpy as np
 from numpy.typing import NDArray
 
-IntArray: TypeAlias = NDArray[np.int64]
-BoolArray: TypeAlias = NDArray[np.bool_]
+type IntArray = NDArray[np.int64]
+type BoolArray = NDArray[np.bool_]
 
 
 @dataclass(frozen=True)

@@ -7,8 +7,6 @@ Flow events are underspecified. Perfetto binds each to the most recently started
 events as slices, so instant events are placed on separate threads.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Each point uses the sample count as its step and virtual time as its wall time, 
 axes show samples and virtual time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING

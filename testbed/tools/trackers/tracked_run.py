@@ -1,7 +1,5 @@
 """Tracker-independent representation of a finished run: parameters, curves, results and artefacts."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass

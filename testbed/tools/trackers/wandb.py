@@ -1,7 +1,5 @@
 """Export to Weights & Biases as offline runs, which `wandb sync` can upload."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

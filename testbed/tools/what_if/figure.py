@@ -1,7 +1,5 @@
 """Chart of the speedup that each change gives each algorithm."""
 
-from __future__ import annotations
-
 import math
 import textwrap
 

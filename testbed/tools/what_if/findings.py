@@ -1,13 +1,11 @@
 """The findings of `testbed what-if`, their ranking and the file that stores them."""
 
-from __future__ import annotations
-
 import json
 import math
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
-from typing import Literal, TypeAlias
+from typing import Literal
 
 import pandas as pd
 
@@ -35,7 +33,7 @@ COLUMNS = (
     "algorithm", "change", "throughput_speedup", "speedup", "bound", "low", "high",
     "time_before", "time_after", "relax", "group",
 )  # fmt: skip
-Group: TypeAlias = Literal["free", "paid", "diagnosis"]
+type Group = Literal["free", "paid", "diagnosis"]
 """Whether a change is a setting, has a price, or cannot be made."""
 FREE_KINDS = frozenset({"tcp", "buffers", "server"})
 """The keys of `relax` that cost nothing."""
@@ -168,7 +166,7 @@ def read_findings(results: Results) -> Findings | None:
             findings: Findings = deserialise(Findings, read_json(file))
             shared = [item for item in findings.algorithms if item.label in runs]
             current = tuple(item for item in shared if _is_current(root, item, *runs[item.label]))
-        except (TypeError, KeyError, ValueError, AttributeError, OSError):  # missing or damaged
+        except TypeError, KeyError, ValueError, AttributeError, OSError:  # missing or damaged
             continue
         if current:
             return replace(findings, algorithms=current)

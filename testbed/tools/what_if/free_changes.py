@@ -4,8 +4,6 @@ A free change needs no new hardware or link. The `sysctl` commands still need ro
 in the training code, and another site may have other prices.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The variants of an experiment that `testbed what-if` runs, and the figures that it reads from their results."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """The files that `testbed what-if` writes."""
 
-from __future__ import annotations
-
 import logging
 from pathlib import Path
 

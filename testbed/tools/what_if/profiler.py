@@ -6,8 +6,6 @@
 4. Do the same for the free changes together, and for any change that could beat the confirmed ones.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 from collections.abc import Iterator, Sequence

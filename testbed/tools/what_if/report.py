@@ -1,7 +1,5 @@
 """The report's section on the findings of `testbed what-if`."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from io import BytesIO
 from typing import Any

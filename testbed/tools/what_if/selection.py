@@ -1,11 +1,8 @@
 """The changes of one algorithm, and the choice of those that run to the target."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from functools import reduce
 from pathlib import Path
-from typing import TypeAlias
 
 from testbed.analysis.algorithm_names import format_algorithm
 from testbed.listing import join_names
@@ -18,7 +15,7 @@ from testbed.tools.what_if.findings import MIN_SPEEDUP, AlgorithmGains, Gain, Gr
 from testbed.tools.what_if.free_changes import BBR, combine_changes, list_requirements
 from testbed.tools.what_if.measurement import Times
 
-ChangeSet: TypeAlias = tuple[Relaxation, ...]
+type ChangeSet = tuple[Relaxation, ...]
 """Changes that are applied together; usually only one."""
 MIN_PROMISE = 1.01
 """Speedup from which an unconfirmed TCP setting joins the combination. It may gain more once another limit is gone."""

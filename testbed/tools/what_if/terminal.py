@@ -1,7 +1,5 @@
 """The progress and the findings of `testbed what-if` in a terminal."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

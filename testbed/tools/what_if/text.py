@@ -1,7 +1,5 @@
 """Sentences and table cells for the findings of `testbed what-if`."""
 
-from __future__ import annotations
-
 import math
 
 from testbed.analysis.quantities import format_time

@@ -1,7 +1,5 @@
 """The files that a confined process wrote, as its parent sees them."""
 
-from __future__ import annotations
-
 import filecmp
 import os
 import shutil

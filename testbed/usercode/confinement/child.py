@@ -4,8 +4,6 @@ The first creates the namespaces. Its child has PID 1 in them and builds the vie
 process executes the task. When PID 1 ends, the kernel kills every process that the task started.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import pickle

@@ -1,7 +1,5 @@
 """What the loaders of user code tell the confinement. Guests import this module, so its imports are light."""
 
-from __future__ import annotations
-
 import logging
 import os
 import sys

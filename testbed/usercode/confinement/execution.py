@@ -3,8 +3,6 @@
 Where the kernel cannot confine it, a function is called directly and a module gets an ordinary subprocess.
 """
 
-from __future__ import annotations
-
 import codecs
 import logging
 import logging.handlers
@@ -21,7 +19,7 @@ from functools import partial, wraps
 from pathlib import Path
 from tempfile import TemporaryFile
 from types import SimpleNamespace
-from typing import Any, ParamSpec, TextIO, TypeVar, cast
+from typing import Any, TextIO, cast
 
 from testbed.errors import UserError
 from testbed.usercode.confinement.context import (
@@ -36,8 +34,6 @@ from testbed.usercode.confinement.messages import pack_outcome, unpack_outcome
 from testbed.usercode.confinement.supervisor import ConfinementUnavailableError, Ending, Job, supervise
 
 log = logging.getLogger(__name__)
-P = ParamSpec("P")
-T = TypeVar("T")
 
 CALL_TIMEOUT = 24 * 3600.0
 """Timeout in seconds for a function, which may import a whole training script."""
@@ -79,7 +75,7 @@ def _try_job(job: Job) -> Ending | None:
         return None
 
 
-def confine_user_code(function: Callable[P, T]) -> Callable[P, T]:
+def confine_user_code[**P, T](function: Callable[P, T]) -> Callable[P, T]:
     """Decorate a function so that it is abandoned and passed to `call_confined` if it imports a custom algorithm.
 
     Calls that involve only built-in code therefore cost nothing. The function must be safe to repeat.
@@ -100,21 +96,21 @@ def confine_user_code(function: Callable[P, T]) -> Callable[P, T]:
     return call
 
 
-def call_outside(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+def call_outside[**P, T](function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Call one of the testbed's functions on the real file system, through the parent if this process is confined."""
     if PROCESS.ask_parent is None:
         return function(*args, **kwargs)
     return cast(T, PROCESS.ask_parent("call", partial(function, *args, **kwargs)))
 
 
-def call_unconfined(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+def call_unconfined[**P, T](function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Call a function in this process, even from a function that `confine_user_code` decorates."""
     context = copy_context()
     context.run(FORBIDS_USER_CODE.set, False)
     return context.run(function, *args, **kwargs)
 
 
-def call_confined(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+def call_confined[**P, T](function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Call a function in a confined process, and pass on its result, exception, output and log.
 
     The function, its arguments and its result must be picklable. The network and the testbed's cache remain usable.

@@ -11,8 +11,6 @@ Native code and subprocesses may be unable to write a file on sshfs. Without roo
 owner or group. Python's own writes succeed, but may restart the check.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import stat

@@ -1,7 +1,5 @@
 """The system calls for namespaces, mounts and capabilities that the standard library lacks."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import re

@@ -1,7 +1,5 @@
 """Messages between a confined process and its parent."""
 
-from __future__ import annotations
-
 import io
 import pickle
 import socket
@@ -55,7 +53,7 @@ def pack_outcome(function: Callable[[], Any]) -> bytes:
         stream = io.BytesIO()
         try:
             _ErrorPickler(stream).dump((error, details))
-        except (pickle.PicklingError, AttributeError, TypeError):
+        except pickle.PicklingError, AttributeError, TypeError:
             return pickle.dumps((RuntimeError(f"{type(error).__name__}: {error}"), details))
         return stream.getvalue()
 

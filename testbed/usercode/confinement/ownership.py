@@ -4,8 +4,6 @@ An overlay copies a file and its parent directories when the file is first writt
 those of another owner or group, such as /var/tmp or a project that a group shares.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections import deque

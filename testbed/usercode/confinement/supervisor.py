@@ -1,7 +1,5 @@
 """The parent's side of a confined process: starting it, answering its requests and cleaning up."""
 
-from __future__ import annotations
-
 import gc
 import importlib
 import logging

@@ -1,7 +1,5 @@
 """The names in the directories that user code listed. Results, caches, logs and hidden files do not count."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

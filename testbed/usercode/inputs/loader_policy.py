@@ -1,7 +1,5 @@
 """When a dataset's loader is called: once in every command that trains or checks, and never for a report."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass

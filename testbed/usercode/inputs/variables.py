@@ -3,8 +3,6 @@
 Guests import this module.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Whether a model can be evaluated in smaller batches without a change in its outputs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 

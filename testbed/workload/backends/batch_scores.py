@@ -1,7 +1,5 @@
 """The scores of each sample in a batch, from the result of a PyTorch step."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Any
 

@@ -4,8 +4,6 @@ PyTorch's max pooling finds the position of each maximum even without gradients,
 forward pass. The usual 2 x 2 pooling is therefore computed as an elementwise maximum of strided views.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any

@@ -1,7 +1,5 @@
 """Conversion of half-precision and float64 inputs to the float32 of a module's parameters."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import torch

@@ -5,8 +5,6 @@ overlapping tiles, and the kernel is unrolled once per output pixel of a tile. A
 takes a third of PyTorch's time. The batch dimension is last, so all operations run over long contiguous rows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
 from typing import Any

@@ -5,12 +5,10 @@ Initial weights are bitwise identical to PyTorch's for the same seed. NumPy's Op
 in `testbed.compute.determinism` on all CPU vendors.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy as np
 import numpy.typing as npt
@@ -18,7 +16,7 @@ import numpy.typing as npt
 from testbed.api import Tensor, Vector
 from testbed.workload.datasets.base import Array, DatasetInfo
 
-Matrix: TypeAlias = npt.NDArray[np.float32]
+type Matrix = npt.NDArray[np.float32]
 
 HIDDEN_SIZES: dict[str, tuple[int, ...]] = {"softmax": (), "mlp": (64,)}
 """Hidden layer sizes by model name."""

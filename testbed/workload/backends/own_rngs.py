@@ -1,7 +1,5 @@
 """The random generators that a model holds itself, or that its code can reach."""
 
-from __future__ import annotations
-
 import gc
 import pickle
 import random

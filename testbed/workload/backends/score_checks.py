@@ -1,7 +1,5 @@
 """Checks of a model's scores against what its loss computes. They run once, on a few samples, before any run."""
 
-from __future__ import annotations
-
 import math
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -108,7 +106,7 @@ def _check_randomness(backend: TorchBackend, reader: BatchReader) -> list[str]:
         inputs.append([])
         with seed_global_rngs(seed), backend.module.register_forward_pre_hook(partial(_record_inputs, inputs[-1])):
             backend.forward(*copy_batch(batch))
-    if all(map(_have_common_input, inputs, inputs[1:])):
+    if all(map(_have_common_input, inputs, inputs[1:], strict=False)):
         return []
     return ["the step alters the inputs at random in evaluation too; augment them only if model.training is true"]
 
@@ -119,7 +117,7 @@ def _record_inputs(inputs: list[torch.Tensor], module: object, args: tuple[objec
 
 def _have_common_input(first: list[torch.Tensor], second: list[torch.Tensor]) -> bool:
     """Return whether two steps called the model alike at least once. A consistency loss adds a call with noise."""
-    return not first or any(map(have_equal_values, first, second))
+    return not first or any(map(have_equal_values, first, second, strict=False))
 
 
 def _check_masks(backend: TorchBackend, reader: BatchReader) -> list[str]:

@@ -9,8 +9,6 @@ such as a mask, is sent forward and has no gradient. First layers that are froze
 have no backward pass.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Iterator
 from contextlib import suppress

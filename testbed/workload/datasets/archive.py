@@ -1,7 +1,5 @@
 """Reading of selected files from a directory or archive, without extracting to disk."""
 
-from __future__ import annotations
-
 import hashlib
 import lzma
 import os

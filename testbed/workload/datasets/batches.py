@@ -1,7 +1,5 @@
 """Conventions for separating a collated batch into inputs and targets."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from types import ModuleType
 from typing import Any

@@ -1,7 +1,5 @@
 """Cache of decoded arrays on disk, memory-mapped by all workers."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Callable, Iterator, Mapping
@@ -77,7 +75,7 @@ def load_metadata(name: str) -> dict[str, Any] | None:
     """Return the metadata of a cached dataset, or None if it is missing or incomplete."""
     try:
         return cast(dict[str, Any], json.loads((get_dataset_dir(name) / METADATA_FILE).read_bytes()))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 
@@ -134,5 +132,5 @@ def _map_array(path: Path) -> Array | None:
     """Memory-map an array, or return None if the file is missing, truncated or invalid."""
     try:
         return cast(Array, np.load(path, mmap_mode="r").view(np.ndarray))  # slicing np.memmap is ten times slower
-    except (OSError, ValueError, EOFError):
+    except OSError, ValueError, EOFError:
         return None

@@ -5,8 +5,6 @@ epoch covers each character 16 times. The stride increases for texts beyond two 
 text order, so `partition: contiguous` gives each worker a contiguous passage.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

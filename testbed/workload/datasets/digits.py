@@ -1,7 +1,5 @@
 """The UCI handwritten digits dataset bundled with scikit-learn."""
 
-from __future__ import annotations
-
 from functools import cache
 from importlib.util import find_spec
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Dataset download and installation. Only `DatasetInstaller.install` accesses the network."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

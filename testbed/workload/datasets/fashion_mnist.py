@@ -1,7 +1,5 @@
 """Fashion-MNIST, from Debian's installed package or from a verified download."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 from typing import Any

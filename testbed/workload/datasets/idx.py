@@ -1,7 +1,5 @@
 """The IDX file format of MNIST and Fashion-MNIST."""
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import math

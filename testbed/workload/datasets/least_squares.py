@@ -13,8 +13,6 @@ These properties hold exactly, not just in expectation: within each group, featu
 uncorrelated.
 """
 
-from __future__ import annotations
-
 import numpy as np
 import numpy.typing as npt
 

@@ -1,7 +1,5 @@
 """MNIST, from a verified download of the original files."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 from typing import Any

@@ -11,8 +11,6 @@ The text is in the public domain. It is read from 38 Markdown files in the Pytho
 imported.
 """
 
-from __future__ import annotations
-
 import re
 import string
 import sys

@@ -1,7 +1,5 @@
 """Labelled text in tables, for loaders that tokenise it themselves, such as the `lora` template's."""
 
-from __future__ import annotations
-
 import logging
 import os
 from collections.abc import Collection

@@ -1,20 +1,18 @@
 """Loading of initial weights from a saved `state_dict`."""
 
-from __future__ import annotations
-
 import pickle
 import warnings
 from collections import OrderedDict
 from collections.abc import Collection, Iterator, Mapping
 from types import SimpleNamespace
-from typing import Any, TypeAlias
+from typing import Any
 
 import torch
 from torch import nn
 
 from testbed.usercode.errors import UserCodeError, describe_type
 
-State: TypeAlias = dict[str, Any]
+type State = dict[str, Any]
 STATE_KEYS = ("state_dict", "model_state_dict", "model", "model_state", "net", "module")
 """Keys under which training checkpoints usually store the weights, in order of precedence."""
 MAX_DEPTH = 3

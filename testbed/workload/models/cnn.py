@@ -1,7 +1,5 @@
 """The CNN from the FedAvg paper."""
 
-from __future__ import annotations
-
 from torch import nn
 
 from testbed.workload.datasets.base import DatasetInfo

@@ -1,7 +1,5 @@
 """LeNet-5 as a PyTorch module."""
 
-from __future__ import annotations
-
 from torch import nn
 
 from testbed.workload.datasets.base import DatasetInfo

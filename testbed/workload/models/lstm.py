@@ -1,7 +1,5 @@
 """The character-level LSTM from the FedAvg paper."""
 
-from __future__ import annotations
-
 import torch
 from torch import nn
 

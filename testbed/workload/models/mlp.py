@@ -1,7 +1,5 @@
 """Softmax regression and the MLP as PyTorch modules. CPU runs use `testbed.workload.backends.numpy_mlp`."""
 
-from __future__ import annotations
-
 import math
 from itertools import pairwise
 

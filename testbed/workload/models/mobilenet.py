@@ -1,7 +1,5 @@
 """MobileNet, a small network of depthwise separable convolutions."""
 
-from __future__ import annotations
-
 from torch import nn
 
 from testbed.workload.datasets.base import DatasetInfo

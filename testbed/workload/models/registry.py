@@ -1,7 +1,5 @@
 """Registry of built-in and custom models. PyTorch is imported only when a model is built."""
 
-from __future__ import annotations
-
 import importlib
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, cast

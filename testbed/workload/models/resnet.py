@@ -6,17 +6,14 @@ non-IID data. They use two groups, following Reddi et al.: Adaptive Federated Op
 `resnet18_bn` are the original architectures and have the same parameter counts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TypeAlias
 
 import torch
 from torch import nn
 
 from testbed.workload.datasets.base import DatasetInfo
 
-Norm: TypeAlias = Callable[[int], nn.Module]
+type Norm = Callable[[int], nn.Module]
 """Factory for a normalisation layer, given the number of channels."""
 
 MIN_IMAGENET_SIZE = 64

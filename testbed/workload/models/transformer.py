@@ -1,7 +1,5 @@
 """A small causal transformer for text."""
 
-from __future__ import annotations
-
 import torch
 from torch import nn
 from torch.nn import Linear

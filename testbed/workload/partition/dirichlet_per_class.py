@@ -4,18 +4,15 @@ Each class is divided in Dirichlet-distributed proportions, so sizes differ. Fro
 Nonparametric Federated Learning of Neural Networks, 2019.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
-from typing import TypeAlias
 
 import numpy as np
 import numpy.typing as npt
 
 from testbed.spec.rng import RngStream, make_rng
 
-Counts: TypeAlias = npt.NDArray[np.int64]
+type Counts = npt.NDArray[np.int64]
 
 MIN_SAMPLES = 10
 MAX_DRAWS = 1000

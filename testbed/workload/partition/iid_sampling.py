@@ -1,16 +1,13 @@
 """Seeded RNG streams, IID partitioning and mini-batch sampling."""
 
-from __future__ import annotations
-
 from functools import lru_cache
-from typing import TypeAlias
 
 import numpy as np
 import numpy.typing as npt
 
 from testbed.spec.rng import RngStream, make_rng
 
-Indices: TypeAlias = npt.NDArray[np.int64]
+type Indices = npt.NDArray[np.int64]
 
 
 def make_jitter_rng(seed: int, rank: int) -> np.random.Generator:

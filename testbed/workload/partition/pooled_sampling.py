@@ -1,7 +1,5 @@
 """Mini-batches from the data of all workers, for an algorithm with the trait `pools_data`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cached_property
 

@@ -1,7 +1,5 @@
 """What it means for a partition if a loader returns other samples than those whose labels and groups are cached."""
 
-from __future__ import annotations
-
 from testbed.spec.run import Workload
 from testbed.workload.datasets.base import DatasetError
 from testbed.workload.datasets.registry import get_dataset_info

@@ -1,7 +1,5 @@
 """Assignment of training samples to workers."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import numpy as np

@@ -5,8 +5,6 @@ training samples before each evaluation, as in stochastic weight averaging (Izma
 as recommended by Wu and Johnson (2021, arXiv:2105.07576). Frozen layers keep their statistics.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from operator import attrgetter
@@ -15,7 +13,6 @@ import torch
 from torch import nn
 from torch.nn.modules.batchnorm import _BatchNorm
 
-from testbed.workload.steps.calling import unwrap_compiled
 from testbed.workload.steps.spectral_norm import SpectralNorms
 
 
@@ -42,14 +39,14 @@ class Buffers:
 
     def train(self) -> None:
         """Switch to training mode."""
-        _set_mode(self._net, is_training=True)
+        self._net.train()
         for norm in self.frozen_norms:
             norm.eval()
 
     @contextmanager
     def evaluation_mode(self) -> Iterator[None]:
         """Switch to evaluation mode and disable gradients for the duration of a block."""
-        _set_mode(self._net, is_training=False)
+        self._net.eval()
         try:
             with torch.no_grad():
                 yield
@@ -101,15 +98,6 @@ class Buffers:
 
     def _list_norm_buffers(self) -> list[torch.Tensor]:
         return [buffer for norm in self.norms for buffer in norm.buffers()]
-
-
-def _set_mode(net: nn.Module, *, is_training: bool) -> None:
-    if is_training:
-        net.train()
-    else:
-        net.eval()
-    if (original := unwrap_compiled(net)).training != net.training:  # the wrapper of PyTorch 2.4 keeps its own flag
-        vars(net)["training"] = original.training
 
 
 def _has_frozen_parameters(norm: _BatchNorm) -> bool:

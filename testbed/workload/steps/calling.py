@@ -1,21 +1,20 @@
 """Calling conventions of PyTorch modules: how a batch is passed, and where the logits and the loss are returned."""
 
-from __future__ import annotations
-
 import inspect
 import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import is_dataclass
 from types import SimpleNamespace
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy as np
 import torch
 from torch import nn
 
+from testbed.usercode.signatures import read_signature
 from testbed.workload.datasets.batches import MASK_KEYS, TARGET_KEYS, map_leaves
 
-Call: TypeAlias = Callable[..., Any]
+type Call = Callable[..., Any]
 LOGIT_KEYS = ("logits", "out", "output", "prediction", "predictions")
 _RESHAPING_NODES = ("Squeeze", "Unsqueeze", "View", "Reshape", "Select", "Slice", "Permute", "Transpose", "Clone")
 
@@ -67,7 +66,7 @@ def bind_forward(net: nn.Module, inputs: Any, target: Any) -> Call:
         return FirstSuccessful([lambda batch, **extra: net(*batch, **extra), net])
     if not isinstance(inputs, Mapping):
         return net
-    parameters = inspect.signature(net.forward).parameters
+    parameters = read_signature(net.forward).parameters
     takes_any = any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values())
     target_key = next((key for key in (*TARGET_KEYS, *MASK_KEYS) if key in inputs and inputs[key] is target), None)
     tensors = [key for key in inputs if key != target_key and isinstance(inputs[key], (torch.Tensor, np.ndarray))]
@@ -94,7 +93,7 @@ def is_scripted(net: nn.Module) -> bool:
 def find_target_parameter(net: nn.Module, inputs: Any, target: Any) -> str:
     """Return the parameter of `forward` that is named like a target and that `inputs` do not fill, if any."""
     try:
-        names = list(inspect.signature(unwrap_compiled(net).forward).parameters)
+        names = list(read_signature(unwrap_compiled(net).forward).parameters)
     except ValueError:  # a traced module has no signature
         return ""
     if isinstance(inputs, Mapping):

@@ -5,8 +5,6 @@ one-hot labels, the largest output is the prediction, whatever the loss. If clas
 includes an unused class 0, whose output the model may omit.
 """
 
-from __future__ import annotations
-
 import inspect
 import warnings
 from collections.abc import Callable
@@ -191,7 +189,7 @@ class Criterion:
             self._reshapes_labels = reshapes
             try:
                 tracker = self._track(output, target)
-            except (LossError, RuntimeError):
+            except LossError, RuntimeError:
                 continue
             if confirm_broadcasts(tracker.broadcasts, track_other_size)[0]:
                 has_broadcast = True

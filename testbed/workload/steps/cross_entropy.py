@@ -6,8 +6,6 @@ The built-in metrics follow these arguments. The test loss weights each batch by
 its number of labels.
 """
 
-from __future__ import annotations
-
 import sys
 import traceback
 from collections.abc import Callable, Iterator, Sequence
@@ -105,12 +103,7 @@ def run_eagerly() -> AbstractContextManager[Any]:
     """Return a context that suspends `torch.compile`, whose code bypasses the functions that are observed."""
     if "torch._dynamo" not in sys.modules:  # nothing is compiled, and the import takes seconds
         return nullcontext()
-    context: AbstractContextManager[Any] = nullcontext()
-    if hasattr(torch.compiler, "set_stance"):
-        context = torch.compiler.set_stance("force_eager")
-    elif hasattr(torch._dynamo.config, "disable"):  # before PyTorch 2.6
-        context = torch._dynamo.config.patch(disable=True)
-    return context
+    return torch.compiler.set_stance("force_eager")
 
 
 def _is_inside_compile() -> bool:

@@ -5,8 +5,6 @@
 With `(x, y)` batches, `forward(x, targets=None)` receives the labels only if it cannot be trained without them.
 """
 
-from __future__ import annotations
-
 import copy
 import warnings
 from collections.abc import Iterable, Iterator

@@ -1,12 +1,10 @@
 """The step of a Lightning module, whose own methods give the loss. Lightning itself is never imported."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import cached_property, partial
 from operator import methodcaller
-from typing import Any, TypeAlias, cast
+from typing import Any, cast
 
 import torch
 from torch import nn
@@ -53,8 +51,8 @@ LARGE_INDEX = 1001
 """A `batch_idx` beyond the length of a typical warm-up."""
 NOISE_SCALE = 0.01
 """Noise on the parameters in those trials, without which a last layer of zeros would hide the inputs."""
-Run: TypeAlias = Callable[[Any, Any], StepResult]
-Predict: TypeAlias = Callable[[Any, Any], Any]
+type Run = Callable[[Any, Any], StepResult]
+type Predict = Callable[[Any, Any], Any]
 
 
 class SkippedBatch(UserCodeError):

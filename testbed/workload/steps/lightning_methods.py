@@ -1,8 +1,5 @@
 """Calls of a Lightning module's `training_step` and `validation_step`, and what can be observed of them."""
 
-from __future__ import annotations
-
-import inspect
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
@@ -13,6 +10,7 @@ from typing import Any
 import torch
 from torch import nn
 
+from testbed.usercode.signatures import read_signature
 from testbed.workload.datasets.batches import split_batch
 from testbed.workload.steps.calling import FirstSuccessful, get_logits, is_scripted, to_device
 from testbed.workload.steps.cross_entropy import CrossEntropyCall, intercept, record_cross_entropy
@@ -175,7 +173,7 @@ class Method:
     def _call_with_batch(self, inputs: Any, labels: Any, *, unpack: bool) -> Any:
         self.batch = self._hooks.apply(join_batch(inputs, labels, unpack=unpack))
         function = getattr(self._module, self._name)
-        takes_index = len(inspect.signature(function).parameters) > 1
+        takes_index = len(read_signature(function).parameters) > 1
         return function(self.batch, self._get_batch_index()) if takes_index else function(self.batch)
 
 

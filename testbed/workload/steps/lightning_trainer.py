@@ -1,7 +1,5 @@
 """What a Lightning module finds as `self.trainer`: the progress of all workers, and its optimisers in one form."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Mapping

@@ -1,14 +1,12 @@
 """Observation of user code on a sample batch: what its results depend on, and what range they have."""
 
-from __future__ import annotations
-
 import copy
 import traceback
 import warnings
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 import torch
 from torch import nn
@@ -18,7 +16,6 @@ from torch.utils._pytree import tree_leaves
 from testbed.usercode.errors import UserCodeError
 from testbed.workload.steps.calling import find_activation
 
-T = TypeVar("T")
 REGRESSION_LOSSES = frozenset({"mse_loss", "l1_loss", "smooth_l1_loss", "huber_loss"})
 _LOSSES = REGRESSION_LOSSES | {"binary_cross_entropy", "binary_cross_entropy_with_logits", "cross_entropy", "nll_loss"}
 _ELEMENTWISE = {"add", "sub", "rsub", "mul", "div", "eq", "ne", "lt", "le", "gt", "ge", "and", "or", "isclose"}
@@ -147,7 +144,7 @@ def have_equal_values(first: Any, second: Any) -> bool:
     return first.numel() == second.numel() and torch.equal(first.flatten().float(), second.flatten().float())
 
 
-def copy_batch(batch: T) -> T:
+def copy_batch[T](batch: T) -> T:
     """Return a copy of a batch, which user code may modify, or the batch itself if it cannot be copied."""
     try:
         return copy.deepcopy(batch)

@@ -4,15 +4,13 @@ A selection starts where the model's outputs become a mask or indices. It is und
 The user's code then still applies its shift, and its masks from the labels or the inputs.
 """
 
-from __future__ import annotations
-
 import inspect
 import traceback
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import islice, product
-from typing import Any, TypeAlias
+from typing import Any
 
 import torch
 from torch import nn
@@ -25,11 +23,11 @@ from testbed.workload.seeding import seed_global_rngs
 from testbed.workload.steps.cross_entropy import CrossEntropyCall, record_cross_entropy
 from testbed.workload.steps.observation import have_equal_values, list_tensors, perturb_parameters
 
-Location: TypeAlias = tuple[str, int, str]
+type Location = tuple[str, int, str]
 """File, line and name of a call of one of PyTorch's functions."""
-Overrides: TypeAlias = Mapping[Location, bool]
+type Overrides = Mapping[Location, bool]
 """Whether the mask or the indices from each location are to cover everything, or else nothing."""
-Run: TypeAlias = Callable[[], tuple[Any, Any]]
+type Run = Callable[[], tuple[Any, Any]]
 """Function that computes the loss of one batch, and returns its predictions and targets."""
 
 NOISE_SCALES = (0.1, 1.0, 1.0, 10.0, 10.0)
@@ -206,7 +204,7 @@ def find_selection(net: nn.Module, run: Run, labels: Any) -> Selection:
 
 
 def _are_equal(first: Any, second: Any) -> bool:
-    return all(map(have_equal_values, list_tensors(first), list_tensors(second)))
+    return all(map(have_equal_values, list_tensors(first), list_tensors(second), strict=False))
 
 
 def _run_trial(run: Run, overrides: Overrides) -> _Trial:

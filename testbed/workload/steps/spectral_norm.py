@@ -4,8 +4,6 @@ PyTorch refines them by one power iteration per step. They are buffers, which ar
 from the current weights before each step and evaluation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

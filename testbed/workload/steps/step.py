@@ -3,14 +3,12 @@
 `UserStep` calls the function that `workload.training_step` names, and `InferredStep` stands in if there is none.
 """
 
-from __future__ import annotations
-
 import warnings
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, replace
-from typing import Any, TypeAlias
+from typing import Any
 
 import torch
 from torch import nn
@@ -35,7 +33,7 @@ from testbed.workload.steps.observation import (
 )
 from testbed.workload.steps.selection import Selection, SelectionTracker, find_selection
 
-Batch: TypeAlias = tuple[Any, Any]
+type Batch = tuple[Any, Any]
 """The inputs and the labels that a `BatchReader` returns."""
 MIN_SHIFTED_FRACTION = 0.9
 """Fraction of the positions that a loss must train towards the next label."""
@@ -292,7 +290,7 @@ class Step(ABC):
                 loss = self._compute_own_loss(result)
             outputs = lineage.find_differentiable(result.predictions)
             gradients = torch.autograd.grad(loss, outputs, allow_unused=True)
-        except (ValueError, RuntimeError):  # the code may need `no_grad`, or use it
+        except ValueError, RuntimeError:  # the code may need `no_grad`, or use it
             return None
         descent = next((-gradient for gradient in gradients if gradient is not None), None)
         if descent is None or not (raised := self.try_align(replace(result, output=descent, predictions=descent))):

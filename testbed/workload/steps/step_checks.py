@@ -1,7 +1,5 @@
 """Checks that a step trains and scores what the user means. They run once, on a sample batch, before any run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from warnings import catch_warnings

@@ -1,7 +1,5 @@
 """Source of a `training_step` for a workload whose step cannot be inferred. Only source that runs is suggested."""
 
-from __future__ import annotations
-
 import inspect
 import warnings
 from collections.abc import Iterator, Mapping
@@ -18,6 +16,7 @@ from testbed.spec.run import IGNORE_INDEX, Workload
 from testbed.spec.user_code import is_user_code
 from testbed.usercode.loader import load_function
 from testbed.usercode.reference import Reference
+from testbed.usercode.signatures import read_signature
 from testbed.workload.datasets.base import DatasetInfo, Encoding
 from testbed.workload.datasets.batches import TARGET_KEYS
 from testbed.workload.steps.buffers import Buffers
@@ -93,7 +92,7 @@ class _StepWriter:
     def _iter_calls(self) -> Iterator[tuple[str, str]]:
         """Yield pairs of expressions for the targets and for the call of the model."""
         batch = self._batch
-        parameters = inspect.signature(self._module.forward).parameters
+        parameters = read_signature(self._module.forward).parameters
         fields = list_outputs(batch, "batch")
         keywords = [f"{name}=targets" for name in parameters if name in TARGET_KEYS]
         if isinstance(batch, torch.Tensor) or list(fields) == ["batch[0]"]:  # the inputs are their own targets
@@ -227,7 +226,7 @@ class _StepWriter:
             step.calibrate(self._sample, first, self._buffers, ())
             is_trained = Ancestry(first.predictions).parameters <= Ancestry(step.compute_loss(first)).parameters
             return is_trained and step.align(first) is not None and not find_broadcast(step, self._sample)
-        except (Exception, SystemExit):
+        except Exception, SystemExit:
             return False
 
 

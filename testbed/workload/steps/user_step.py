@@ -1,7 +1,5 @@
 """The step that `workload.training_step` names: `function(model, batch)` returns the loss, predictions and targets."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Creation of the optimisers and schedulers that `workload.optimizer` names."""
 
-from __future__ import annotations
-
 import inspect
 import json
 from collections.abc import Callable, Iterator
@@ -17,11 +15,11 @@ from testbed.spec.run import Workload
 from testbed.spec.training import MUON, OWN_OPTIMISER, TORCH_OPTIMISERS
 from testbed.usercode.errors import UserCodeError, format_call_error
 from testbed.usercode.loader import load_function
+from testbed.usercode.signatures import read_signature
 from testbed.workload.steps.lightning_trainer import Configuration, OptimiserError
 
 ADAMW_LR = 1e-3
 """Default rate of the tensors that Muon leaves to AdamW, which is PyTorch's default for AdamW."""
-_FIRST_VERSIONS = {"Muon": "2.9", "Adafactor": "2.5"}
 
 
 def list_groups(optimisers: list[Optimizer]) -> list[dict[str, Any]]:
@@ -34,7 +32,7 @@ def attribute_errors(workload: Workload, action: str) -> Iterator[None]:
     """Convert errors to messages that point to the optimiser's code."""
     try:
         yield
-    except (UserCodeError, torch.cuda.OutOfMemoryError):
+    except UserCodeError, torch.cuda.OutOfMemoryError:
         raise
     except (Exception, SystemExit) as error:
         name = workload.model if workload.optimiser == OWN_OPTIMISER else workload.optimiser
@@ -69,14 +67,14 @@ def _call_factory(workload: Workload, module: nn.Module) -> Any:
         return _make_muon(workload, parameters, **options)
     if name == "adamw":  # without this, an option would switch on PyTorch's default decay
         options.setdefault("weight_decay", 0.0)
-    factory = _get_torch_class(TORCH_OPTIMISERS[name]) if name in TORCH_OPTIMISERS else load_function(name)
+    factory = getattr(torch.optim, TORCH_OPTIMISERS[name]) if name in TORCH_OPTIMISERS else load_function(name)
     cls = factory.func if isinstance(factory, partial) else factory
     argument = list(parameters.values()) if inspect.isclass(cls) else module
     return _call_with_options(factory, argument, lr=workload.lr, **options)
 
 
 def _call_with_options(factory: Callable[..., Any], argument: Any, /, **options: Any) -> Any:
-    signature = inspect.signature(factory)
+    signature = read_signature(factory)
     try:
         signature.bind(argument, **options)
     except TypeError as error:
@@ -87,23 +85,16 @@ def _call_with_options(factory: Callable[..., Any], argument: Any, /, **options:
     return factory(argument, **options)
 
 
-def _get_torch_class(name: str) -> Callable[..., Optimizer]:
-    if not hasattr(torch.optim, name):
-        problem = f"{name} needs PyTorch {_FIRST_VERSIONS[name]}, but this is {torch.__version__}"
-        raise OptimiserError(f"{problem}; upgrade it, or name your own class, as in ./custom.py:{name}")
-    return getattr(torch.optim, name)  # type: ignore[no-any-return]
-
-
 def _make_muon(workload: Workload, parameters: dict[str, nn.Parameter], /, **options: Any) -> list[Optimizer]:
     """Return Muon for the hidden matrices, and AdamW for the other tensors."""
-    muon_class = _get_torch_class("Muon")
     hidden = workload.traits.hidden_matrices
     if not hidden:
         problem = "the model has no hidden matrix, and Muon suits no embedding, output layer or convolution"
         raise OptimiserError(f"{problem}; use adamw, or a function that creates the optimisers")
     weight_decay = options.setdefault("weight_decay", 0.0)
     adamw_options = {"lr": options.pop("adamw_lr", ADAMW_LR), "betas": options.pop("betas", workload.betas)}
-    optimisers = [_call_with_options(muon_class, [parameters[name] for name in hidden], lr=workload.lr, **options)]
+    matrices = [parameters[name] for name in hidden]
+    optimisers = [_call_with_options(torch.optim.Muon, matrices, lr=workload.lr, **options)]
     if others := [parameter for name, parameter in parameters.items() if name not in hidden]:
         optimisers.append(torch.optim.AdamW(others, weight_decay=weight_decay, **adamw_options))
     return optimisers

@@ -1,9 +1,7 @@
 """A node's PyTorch optimiser. It holds only the state, so the process of the node need not import PyTorch."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 
 import numpy as np
 
@@ -19,9 +17,9 @@ class LiveState(Protocol):
         """Return the state as a vector, which is the start of `memory` if that is given."""
 
 
-State: TypeAlias = "Vector | LiveState"
+type State = Vector | LiveState
 """The state of the optimisers. An empty vector stands for new ones."""
-Update: TypeAlias = Callable[[State, Vector, Vector, float, int], State]
+type Update = Callable[[State, Vector, Vector, float, int], State]
 """Function of a state, a model, a gradient, a rate and the samples of all workers. It takes a step in place."""
 
 

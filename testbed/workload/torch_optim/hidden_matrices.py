@@ -3,8 +3,6 @@
 They are read from the autograd graph, since neither names nor the order of definition tell which layer comes last.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ A hook is harmless if it only logs. Each is called in the order of `Trainer.fit`
 gradients, the optimisers' settings and the gradient of a fixed batch as they were.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -267,7 +265,7 @@ def _is_lightning_class(cls: type) -> bool:
 
 
 def _are_equal(first: list[Any], second: list[Any]) -> bool:
-    return len(first) == len(second) and all(map(_is_equal, first, second))
+    return len(first) == len(second) and all(map(_is_equal, first, second, strict=True))
 
 
 def _is_equal(first: Any, second: Any) -> bool:

@@ -7,8 +7,6 @@ An average of such vectors is the average of their float32 tensors, as long as t
 A state may come from another machine, so unpickling can create only containers and the optimisers' own classes.
 """
 
-from __future__ import annotations
-
 import collections
 import io
 import math

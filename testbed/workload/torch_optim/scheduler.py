@@ -4,8 +4,6 @@ The schedulers belong to optimisers that never train. Their settings thus follow
 restart when an algorithm resets its optimiser. They are recorded, since workers ask for steps in any order.
 """
 
-from __future__ import annotations
-
 import math
 import warnings
 from array import array

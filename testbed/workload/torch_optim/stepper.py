@@ -1,7 +1,5 @@
 """Steps of PyTorch optimisers on the module of a backend, which all nodes of a process share."""
 
-from __future__ import annotations
-
 import io
 import zlib
 from contextlib import nullcontext, redirect_stdout

@@ -1,7 +1,5 @@
 """A trial of a workload's PyTorch optimiser and Lightning hooks, which finds errors before any run starts."""
 
-from __future__ import annotations
-
 import inspect
 import math
 import tempfile
@@ -18,6 +16,7 @@ from testbed.system.breakpoints import skip_breakpoints
 from testbed.usercode.confinement.execution import call_confined
 from testbed.usercode.errors import UserCodeError
 from testbed.usercode.loader import observe
+from testbed.usercode.signatures import read_signature
 from testbed.workload.backends.pytorch import TorchBackend
 from testbed.workload.batch_reader import BatchReader
 from testbed.workload.datasets.registry import load_dataset
@@ -210,7 +209,7 @@ def _check_configuration(configuration: Configuration, net: TorchBackend) -> Non
 
 
 def _list_required(function: object) -> list[str]:
-    parameters = inspect.signature(function).parameters.values()  # type: ignore[arg-type]
+    parameters = read_signature(function).parameters.values()  # type: ignore[arg-type]
     variadic = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
     return [item.name for item in parameters if item.default is item.empty and item.kind not in variadic]
 

@@ -1,7 +1,5 @@
 """Tests for AD-PSGD."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from itertools import combinations

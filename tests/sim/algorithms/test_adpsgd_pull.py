@@ -1,7 +1,5 @@
 """Tests for pull-based AD-PSGD."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from algorithms.adpsgd_pull import ADPSGDPull

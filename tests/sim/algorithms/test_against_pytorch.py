@@ -1,7 +1,5 @@
 """Differential tests: given the same mini-batches, algorithms compute the same models as the installed PyTorch."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

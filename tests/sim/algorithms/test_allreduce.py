@@ -1,7 +1,5 @@
 """Tests for ring all-reduce SGD."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

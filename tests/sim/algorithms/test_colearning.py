@@ -1,7 +1,5 @@
 """Tests for co-learning."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Copies of built-in algorithms, display names, and files in `--set`."""
 
-from __future__ import annotations
-
 import runpy
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A cut model sends what its real halves would, whatever the way in which it is written."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

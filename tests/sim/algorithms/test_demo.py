@@ -1,7 +1,5 @@
 """Tests for DeMo against a reference with an explicit DCT matrix."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

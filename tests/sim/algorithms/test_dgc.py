@@ -1,7 +1,5 @@
 """Tests for DGC and GMC."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 import numpy as np

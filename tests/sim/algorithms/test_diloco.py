@@ -1,7 +1,5 @@
 """Tests for DiLoCo on a quadratic objective."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any
 

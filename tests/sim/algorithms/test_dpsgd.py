@@ -1,7 +1,5 @@
 """Tests for the fixed points and mean dynamics of D-PSGD and its momentum variants."""
 
-from __future__ import annotations
-
 import dataclasses
 from functools import cache
 

@@ -1,7 +1,5 @@
 """Tests for DSE-SGD and DSE-MVR."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import numpy as np

@@ -1,7 +1,5 @@
 """`local_epochs`, client sampling in SCAFFOLD and FedBuff, and noise at the server."""
 
-from __future__ import annotations
-
 from dataclasses import fields
 
 import numpy as np

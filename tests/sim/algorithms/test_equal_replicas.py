@@ -1,7 +1,5 @@
 """Tests that replicas stay identical in algorithms whose workers each apply the global update."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections import defaultdict
 from itertools import count

@@ -1,7 +1,5 @@
 """Tests for ESync."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """Tests for fair ASGD."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from algorithms.fair_asgd import FairASGD

@@ -1,7 +1,5 @@
 """Tests for FedAsync."""
 
-from __future__ import annotations
-
 import dataclasses
 import itertools
 

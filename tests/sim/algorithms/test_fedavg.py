@@ -1,7 +1,5 @@
 """Tests for FedAvg."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Tests for FedProx, FedNova, SCAFFOLD and FedBuff with non-IID data and heterogeneous workers."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import numpy as np

@@ -1,7 +1,5 @@
 """AD-PSGD and NetMax with other options than the defaults, few or many workers, and irregular graphs."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the `graph` option that the gossip algorithms share."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for round-robin group synchronisation."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

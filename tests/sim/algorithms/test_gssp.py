@@ -1,7 +1,5 @@
 """Tests for GSSP."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import numpy as np

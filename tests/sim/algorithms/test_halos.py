@@ -1,7 +1,5 @@
 """Tests for HALoS."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from algorithms.halos import HALoS, Hyper

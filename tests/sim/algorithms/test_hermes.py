@@ -1,7 +1,5 @@
 """Tests for Hermes."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Tests for HiPS."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """Tests for Hop."""
 
-from __future__ import annotations
-
 import dataclasses
 import heapq
 

@@ -1,7 +1,5 @@
 """Changes to a scenario that must not alter the result of any algorithm; see `tests.support.invariance`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Tests for LB-BSP."""
 
-from __future__ import annotations
-
 import dataclasses
 from itertools import pairwise
 

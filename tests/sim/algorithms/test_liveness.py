@@ -1,7 +1,5 @@
 """Determinism, liveness and failure handling of every algorithm under heterogeneous conditions."""
 
-from __future__ import annotations
-
 import pytest
 
 from testbed.spec.run import Failure

@@ -1,7 +1,5 @@
 """The defining property of each core algorithm holds for models of 100 kB, 10 MB and 100 MB."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Tests for NBSync against the recurrence of its published code."""
 
-from __future__ import annotations
-
 import dataclasses
 from itertools import pairwise
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests for NetMax's grid solver and worker updates."""
 
-from __future__ import annotations
-
 import dataclasses
 from dataclasses import replace
 from types import SimpleNamespace

@@ -3,8 +3,6 @@
 NETMAX_NETWORKS sets the number of simulated networks per property.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 from dataclasses import replace

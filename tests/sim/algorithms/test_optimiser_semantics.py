@@ -1,7 +1,5 @@
 """Weight decay, clipping and sampling in algorithms that have no counterpart in PyTorch."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

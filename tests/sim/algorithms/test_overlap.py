@@ -1,7 +1,5 @@
 """Tests for DGA, Overlap-Local-SGD and Overlap-FedAvg, which overlap communication with local steps."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import numpy as np

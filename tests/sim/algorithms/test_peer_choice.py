@@ -1,7 +1,5 @@
 """Every built-in algorithm that draws peers meets them all, in no fixed order, whatever the size of the model."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from dataclasses import fields

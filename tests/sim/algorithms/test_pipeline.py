@@ -1,7 +1,5 @@
 """Pipeline parallelism: its arithmetic, step times, traffic and plans."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import combinations, pairwise, permutations
 

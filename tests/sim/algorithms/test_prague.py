@@ -1,7 +1,5 @@
 """Tests for Prague."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import numpy as np

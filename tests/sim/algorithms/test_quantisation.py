@@ -1,7 +1,5 @@
 """Tests for quantised communication and error feedback."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Every algorithm under random failure schedules."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

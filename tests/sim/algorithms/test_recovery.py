@@ -1,7 +1,5 @@
 """Sampled rounds that lose workers, replicas after a crash, restarts of the server, and divergence."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import replace
 

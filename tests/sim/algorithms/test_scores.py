@@ -1,7 +1,5 @@
 """Tests for `score: average` and `workload.weighting`, which give all algorithms one score and one objective."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Tests for Slim-DP."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from algorithms.slim_dp import Hyper as SlimDPHyper

@@ -1,7 +1,5 @@
 """SplitFed: its arithmetic, step time and traffic."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

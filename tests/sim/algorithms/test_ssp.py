@@ -1,7 +1,5 @@
 """Tests for SSP and its dynamic staleness bound."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Streamed aggregation: its arithmetic, step time, traffic and staleness bound."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

@@ -3,8 +3,6 @@
 `TRAIT_RUNS=all` also runs the three forms of every built-in algorithm, instead of a sample.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from dataclasses import fields, replace

@@ -3,8 +3,6 @@
 Two workers share a 10 Mbit/s link with 50 ms one-way delay. The initial window is ten 1,514-byte frames.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from testbed.api import Algorithm, Node, NoHyper

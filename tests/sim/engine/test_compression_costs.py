@@ -1,7 +1,5 @@
 """Tests of compressed message sizes and of the time charged for compression and aggregation."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Printed output, tracebacks and the debugger on the sim engine. The prompts are tested on a pseudo-terminal."""
 
-from __future__ import annotations
-
 import os
 import pty
 import re

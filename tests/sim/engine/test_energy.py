@@ -1,7 +1,5 @@
 """Tests of energy accounting, using SSGD on a quadratic so that all rounds are identical."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of the sim engine's process handling and reproducibility."""
 
-from __future__ import annotations
-
 import dataclasses
 import os
 import signal

@@ -4,8 +4,6 @@ A message has a 32-byte header plus tag and metadata, padded to a multiple of 16
 1,448-byte segment occupies a 1,514-byte frame.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Analytic tests of simulated transfers under random packet loss."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

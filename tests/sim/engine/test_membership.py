@@ -1,7 +1,5 @@
 """Failure detection, restarts, pauses and stalls, with times derived from the links (10 ms each, 20 ms per path)."""
 
-from __future__ import annotations
-
 from itertools import count, pairwise
 
 import numpy as np

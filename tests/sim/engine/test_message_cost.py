@@ -1,7 +1,5 @@
 """The fixed cost of a message under failures and scaling. Workers are 20 ms apart, and a message costs 1 s."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests of the `Node` API on the simulated network, including edge cases."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable
 

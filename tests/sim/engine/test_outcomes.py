@@ -1,7 +1,5 @@
 """Divergence, privacy budgets and server restarts, from an experiment to its results."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

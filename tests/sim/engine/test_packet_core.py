@@ -4,8 +4,6 @@ Rates are in wire bytes/s. A packet leaves a port at the start of its transmissi
 one frame plus 10 microseconds.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 The transfers are those of `benchmarks/tcp_behaviour.py hystart-again` and `rounds`.
 """
 
-from __future__ import annotations
-
 import math
 
 import pytest

@@ -5,8 +5,6 @@ of two segments at this rate. A packet leaves the token bucket at the start of i
 holds one frame plus 10 microseconds.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from functools import partial

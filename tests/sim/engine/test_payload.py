@@ -1,7 +1,5 @@
 """Tests of each algorithm's payload size in simulation."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sim.algorithms.test_liveness import NAMES, run

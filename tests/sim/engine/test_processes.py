@@ -1,7 +1,5 @@
 """Tests of simulated runs that use several compute processes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from pathlib import Path

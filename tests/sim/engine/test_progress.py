@@ -1,7 +1,5 @@
 """Tests of progress reports against the recorded results."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from testbed.engines.sim.engine import SimEngine

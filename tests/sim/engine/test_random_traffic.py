@@ -1,7 +1,5 @@
 """Property-based tests of message integrity, ordering, latency bounds and determinism on random networks."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests of the pipelined ring: its speed against the bandwidth bound, its results and its messages."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests of round and sample limits."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

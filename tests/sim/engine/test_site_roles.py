@@ -1,7 +1,5 @@
 """Tests of the placement and lookup of per-site roles."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

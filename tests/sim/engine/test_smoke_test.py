@@ -1,7 +1,5 @@
 """Tests of the smoke test that precedes runs of custom algorithms."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of step times with speed changes, variable batch sizes and measured compute time."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -4,8 +4,6 @@ The path has 10 Mbit/s and 100 ms one-way delay, so a segment takes 1.2112 ms an
 Without queueing, windows of 10, 20, 40, 80 and 160 segments are sent 200 ms apart.
 """
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -3,8 +3,6 @@
 Hosts share a clock, so a message that contains its send time gives its one-way latency.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import socket

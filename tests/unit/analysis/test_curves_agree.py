@@ -1,7 +1,5 @@
 """On every axis, the curves and markers of generated experiments agree with the table."""
 
-from __future__ import annotations
-
 import math
 import os
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Every output marks a doubtful final score, and offers only what works without a target."""
 
-from __future__ import annotations
-
 import json
 import math
 import re

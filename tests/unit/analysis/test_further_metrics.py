@@ -1,7 +1,5 @@
 """Tests for the curves of the metrics that do not rank the algorithms."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import numpy as np

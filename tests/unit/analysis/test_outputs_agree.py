@@ -1,7 +1,5 @@
 """Tests that the terminal, report, figures, tables and dashboard show the same comparison."""
 
-from __future__ import annotations
-
 import html
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """Invariants of captions, of the paragraph on the setup, and of the LaTeX file that holds both."""
 
-from __future__ import annotations
-
 import random
 import re
 import subprocess

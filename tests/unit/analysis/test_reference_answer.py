@@ -1,7 +1,5 @@
 """The ranking, the intervals and the verdict of drawn experiments equal those of a plain reference."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from dataclasses import astuple, replace

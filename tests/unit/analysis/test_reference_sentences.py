@@ -1,7 +1,5 @@
 """Every sentence about a drawn experiment or sweep agrees with the reference's numbers."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests for the speedups and times along a sweep, in tables and figures."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

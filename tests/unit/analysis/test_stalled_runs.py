@@ -1,7 +1,5 @@
 """Tests that every output shows stalled runs and outages."""
 
-from __future__ import annotations
-
 import html
 import json
 import math

@@ -1,7 +1,5 @@
 """Tests that bounds, diagnoses and labels claim no more than the runs show."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 

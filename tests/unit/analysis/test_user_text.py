@@ -1,7 +1,5 @@
 """Tests for user-supplied names and titles with non-Latin scripts or special characters."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Every output states the same verdict, and that verdict agrees with the times in its table."""
 
-from __future__ import annotations
-
 import html
 import json
 import math

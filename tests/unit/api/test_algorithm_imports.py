@@ -1,7 +1,5 @@
 """Static check that algorithms import only `testbed.api` and libraries that do no I/O."""
 
-from __future__ import annotations
-
 import ast
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that arithmetic in blocks gives the results of plain NumPy, without its temporaries."""
 
-from __future__ import annotations
-
 import tracemalloc
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Tests for communication graphs and mixing weights."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """Tests for the outer optimisers."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """Tests for block-wise quantisation."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 from hypothesis import given

@@ -1,7 +1,5 @@
 """Tests for top-k selection and sparse vector encoding."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 from hypothesis import given

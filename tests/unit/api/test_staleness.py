@@ -1,7 +1,5 @@
 """Tests for bounded-staleness clocks."""
 
-from __future__ import annotations
-
 from testbed.api import Clocks
 
 

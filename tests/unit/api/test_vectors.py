@@ -1,7 +1,5 @@
 """Tests for averaging and partitioning of flat vectors."""
 
-from __future__ import annotations
-
 from itertools import accumulate, pairwise
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Tests that `testbed calibrate` rejects invalid input with exit code 2 and writes nothing."""
 
-from __future__ import annotations
-
 import sys
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for the output and exit codes of the main commands."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -1,7 +1,5 @@
 """Tests for the exact error messages that the CLI prints for invalid input."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

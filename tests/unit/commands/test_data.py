@@ -1,7 +1,5 @@
 """Tests for `testbed data`, its download clients and the setup script that calls it."""
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import shutil

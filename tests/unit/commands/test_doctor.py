@@ -1,7 +1,5 @@
 """Tests for `testbed doctor`. Missing requirements are reproduced for real where the host permits."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

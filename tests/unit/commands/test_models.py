@@ -1,7 +1,5 @@
 """Tests for `testbed models`."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

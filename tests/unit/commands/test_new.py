@@ -1,7 +1,5 @@
 """Tests for `testbed new`: generated files pass lint and tests unmodified, and errors write nothing."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Tests for `--set` and `--name`, built-in experiments, and the spelling of matrix axes."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

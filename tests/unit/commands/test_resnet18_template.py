@@ -1,7 +1,5 @@
 """Tests of the template `resnet18`, on generated files in CIFAR's binary format."""
 
-from __future__ import annotations
-
 import runpy
 from collections.abc import Iterator
 from itertools import product

@@ -1,7 +1,5 @@
 """Tests for sweeps, tuning, claims and galleries on the command line, mostly with invalid input."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Tests for reproducible floating-point results across machines."""
 
-from __future__ import annotations
-
 import json
 import os
 import platform

@@ -1,7 +1,5 @@
 """Tests for the real-time training process and the snapshot spool."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import socket

@@ -1,7 +1,5 @@
 """Tests for the joint evaluation of replicas."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import numpy as np

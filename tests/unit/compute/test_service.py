@@ -1,7 +1,5 @@
 """Tests for the compute service, with real processes and a fake guest kernel."""
 
-from __future__ import annotations
-
 import os
 import select
 import selectors

@@ -1,7 +1,5 @@
 """Tests of orphan detection and removal, with real processes, locks and mounts."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Tests of the scheduler, using handles without processes."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests of the distinction between the default timeout and an explicit one."""
 
-from __future__ import annotations
-
 import pytest
 import typer
 

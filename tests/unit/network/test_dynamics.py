@@ -1,7 +1,5 @@
 """Tests of link effects, event expansion and event parsing."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from itertools import pairwise

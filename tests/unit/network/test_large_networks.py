@@ -1,7 +1,5 @@
 """Scalability test for network parsing. A quadratic algorithm would far exceed the CPU time limit."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

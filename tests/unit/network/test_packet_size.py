@@ -1,7 +1,5 @@
 """Large payloads use large packets only on networks where the size hardly changes results."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of planned addresses, names, routes and expected path properties."""
 
-from __future__ import annotations
-
 import json
 from ipaddress import ip_address, ip_network
 

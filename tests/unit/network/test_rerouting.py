@@ -1,7 +1,5 @@
 """Whether a controller routes around the links that events cut."""
 
-from __future__ import annotations
-
 import pytest
 
 from testbed.network.dynamics import may_reroute

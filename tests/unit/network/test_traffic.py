@@ -1,7 +1,5 @@
 """Tests of background traffic schedules and their parsing."""
 
-from __future__ import annotations
-
 from itertools import takewhile
 
 import numpy as np

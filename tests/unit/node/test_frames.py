@@ -1,7 +1,5 @@
 """Tests for the wire format, striping and the TCP transport."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import struct

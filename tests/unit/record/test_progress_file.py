@@ -1,7 +1,5 @@
 """Tests for reading and writing progress files."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

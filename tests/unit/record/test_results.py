@@ -1,7 +1,5 @@
 """Tests for loading an experiment's results."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Tests for the comparison of run specs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests for the comparison of stored specs with requested runs."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

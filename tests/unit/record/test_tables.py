@@ -1,7 +1,5 @@
 """Tests for the conversion of JSONL records to Parquet."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Sweeps of one algorithm's settings, and the description of a variant."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

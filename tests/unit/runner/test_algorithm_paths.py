@@ -1,7 +1,5 @@
 """Tests for custom algorithms that an experiment references by path."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """An unchanged file whose stored runs had other defaults needs no flag, and repeats only the affected runs."""
 
-from __future__ import annotations
-
 import json
 
 import pandas as pd

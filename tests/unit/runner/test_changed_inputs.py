@@ -1,7 +1,5 @@
 """Runs become stale when the content of their data or image changes, and only then."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator

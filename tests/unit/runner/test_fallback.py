@@ -1,7 +1,5 @@
 """Tests of machines that cannot emulate: the fallback to the sim engine, and the commands that must still work."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Tests of a full disk and of the files that a killed command leaves behind."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Command-line tests for runs that become stale after an algorithm or a library changes."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

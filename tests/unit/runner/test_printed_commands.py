@@ -1,7 +1,5 @@
 """Printed commands work in a shell whose virtual environment is not activated."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests of the summary of what runs printed."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from testbed.record.output import FILE, PRINTED, Line

@@ -1,7 +1,5 @@
 """Raising `horizon.time` repeats only the runs that it can affect."""
 
-from __future__ import annotations
-
 import pytest
 
 import testbed as tb

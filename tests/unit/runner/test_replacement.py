@@ -1,7 +1,5 @@
 """Tests for `testbed run --replace`, and for built-in experiments that an upgrade has changed."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

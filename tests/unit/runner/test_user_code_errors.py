@@ -1,7 +1,5 @@
 """Tests for the formatting of exceptions raised by user code."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

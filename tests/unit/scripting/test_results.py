@@ -1,7 +1,5 @@
 """Tests for the frames, plots and other targets of `Results`."""
 
-from __future__ import annotations
-
 import math
 from pathlib import Path
 

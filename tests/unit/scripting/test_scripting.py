@@ -1,7 +1,5 @@
 """Tests for experiments defined in Python, and for the export of their classes and functions."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from dataclasses import astuple

@@ -1,7 +1,5 @@
 """Tests for the `failures` section: scheduled outages, random churn and availability traces."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import pairwise
 from statistics import fmean, stdev

@@ -1,7 +1,5 @@
 """Tests that specs and commands are stored and compared without their credentials."""
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import replace
 from itertools import product

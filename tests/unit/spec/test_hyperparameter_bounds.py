@@ -1,7 +1,5 @@
 """Every count, size and duration among the hyperparameters has an upper bound that experiment files must respect."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A relaxed experiment equals the one that its author would have written by hand."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

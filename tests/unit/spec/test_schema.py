@@ -1,7 +1,5 @@
 """Tests of the JSON Schema: it accepts every valid file, and rejects common mistakes."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Search spaces, their sampling, and the `tune` section with a budget."""
 
-from __future__ import annotations
-
 import pytest
 
 from testbed.api import Range

@@ -1,7 +1,5 @@
 """The values that continue a search beyond its edges."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

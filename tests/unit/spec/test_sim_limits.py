@@ -1,7 +1,5 @@
 """Tests of the detection and reporting of settings that the sim engine ignores."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

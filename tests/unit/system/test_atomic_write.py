@@ -1,7 +1,5 @@
 """Tests of atomic writes and of error reporting on a full disk."""
 
-from __future__ import annotations
-
 import errno
 import resource
 import signal

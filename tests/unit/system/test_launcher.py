@@ -1,7 +1,5 @@
 """Tests of the launcher and of exit notification, which replace host programs and recent system calls."""
 
-from __future__ import annotations
-
 import errno
 import os
 import select

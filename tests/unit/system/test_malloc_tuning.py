@@ -1,7 +1,5 @@
 """Tests for malloc tuning."""
 
-from __future__ import annotations
-
 import resource
 import subprocess
 import sys

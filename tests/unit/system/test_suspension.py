@@ -1,7 +1,5 @@
 """Tests of suspension detection."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the worker and link activity in `testbed watch`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests for the output of `testbed algorithms`."""
 
-from __future__ import annotations
-
 import json
 from io import StringIO
 from pathlib import Path

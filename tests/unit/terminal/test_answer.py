@@ -1,7 +1,5 @@
 """Tests of the result that `testbed run` prints."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

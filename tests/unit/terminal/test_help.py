@@ -1,7 +1,5 @@
 """Tests for the layout of `--help` at 80 columns."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The table of what each worker gets."""
 
-from __future__ import annotations
-
 import re
 from io import StringIO
 

@@ -1,7 +1,5 @@
 """Tests for the progress display, with and without a terminal."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from io import StringIO

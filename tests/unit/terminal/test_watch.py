@@ -1,7 +1,5 @@
 """Tests for `testbed watch`, progress files and remaining-time estimates."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,9 +1,6 @@
 """Tests for syntax tree digests."""
 
-from __future__ import annotations
-
 import hashlib
-import sys
 
 import pytest
 
@@ -69,6 +66,5 @@ def test_imports_have_the_same_digest_on_every_python() -> None:
     assert hash_code(b"import a\nfrom b import c\n") == hashlib.sha256(tree.encode()).hexdigest()[:16]
 
 
-@pytest.mark.skipif(sys.version_info < (3, 15), reason="needs lazy imports")
 def test_lazy_import_is_an_edit() -> None:
     assert hash_code(b"lazy import a") != hash_code(b"import a")

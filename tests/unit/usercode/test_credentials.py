@@ -1,7 +1,5 @@
 """Tests for the recognition of credentials, and for globals that come from the environment."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests that custom models, datasets, losses and metrics behave as they do in plain PyTorch."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

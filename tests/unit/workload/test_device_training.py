@@ -1,7 +1,5 @@
 """Tests of local steps that stay on the stand-in GPU. The reference is the same training on the CPU."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any

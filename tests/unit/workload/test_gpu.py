@@ -1,7 +1,5 @@
 """Tests of training on a GPU. They run on a stand-in device, and also on a real GPU if there is one."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

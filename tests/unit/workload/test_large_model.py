@@ -1,7 +1,5 @@
 """Tests of the shortcuts that apply only to large models."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

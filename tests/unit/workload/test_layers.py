@@ -1,7 +1,5 @@
 """Layers of built-in, custom and payload models, and their validation."""
 
-from __future__ import annotations
-
 import pytest
 import torch
 from torch import nn

@@ -1,7 +1,5 @@
 """Tests for the objective against closed forms and finite differences."""
 
-from __future__ import annotations
-
 import dataclasses
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests for the optimisers, gradient clipping and learning rate schedules."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -5,8 +5,6 @@ Only an incorrect or ambiguous workload may be refused or get a warning, and the
 `GENERATED_WORKLOADS` sets the number of workloads of each kind.
 """
 
-from __future__ import annotations
-
 import os
 from collections import OrderedDict
 from dataclasses import replace

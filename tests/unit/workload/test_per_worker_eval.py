@@ -1,7 +1,5 @@
 """Tests for per-worker evaluation."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """Tests for the step time model."""
 
-from __future__ import annotations
-
 import math
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Tests that the task is inferred from the labels and containers that people use, and is scored as they would."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import random

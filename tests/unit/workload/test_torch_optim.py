@@ -12,13 +12,11 @@ from testbed.errors import UserError
 from testbed.node.algorithm_loader import make_algorithm
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.loader.training_notes import describe_optimisers
-from testbed.spec.run import Workload
 from testbed.usercode.errors import UserCodeError
 from testbed.usercode.export import export_definition
 from testbed.workload.objective import Objective
 from testbed.workload.optimiser import Optimiser
 from testbed.workload.schedule import Span
-from testbed.workload.torch_optim.factory import configure
 from testbed.workload.torch_optim.handle import make_optimiser
 from tests.support.optimiser_project import read_project, write_project
 from tests.support.stand_in_gpu import use_stand_in_gpu
@@ -169,12 +167,6 @@ class Doubled(torch.optim.SGD):
 def test_python_can_pass_a_class(project, cls):
     sweep = read_project(project, DIGITS | {"optimizer": export_definition(cls)})
     assert describe_optimisers(sweep.first)[0].startswith(f"optimiser: {cls.__name__} for")
-
-
-def test_old_pytorch_is_refused(monkeypatch):
-    monkeypatch.delattr(torch.optim, "Muon")
-    with pytest.raises(UserCodeError, match=r"Muon needs PyTorch 2\.9"):
-        configure(Workload("digits", "mlp", 4, 0.1, optimiser="muon"), torch.nn.Linear(2, 2))
 
 
 @pytest.mark.parametrize(

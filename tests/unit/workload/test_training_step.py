@@ -1,7 +1,5 @@
 """Tests of `workload.training_step`, and of the checks on a step that is inferred instead."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Tests that workloads in the style of PyTorch's tutorials are accepted, and match their authors' own loops."""
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

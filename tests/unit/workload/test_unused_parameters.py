@@ -1,7 +1,5 @@
 """Tests that weight decay skips the parameters that a forward pass does not use, as in PyTorch."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

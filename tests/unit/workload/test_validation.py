@@ -1,7 +1,5 @@
 """Tests for the validation splits of tuning trials."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 
@@ -64,7 +62,7 @@ def test_batch_norm_statistics_exclude_validation_samples() -> None:
         16 - inputs[select_validation(TRIAL, DIGITS, 1001)]
     )  # invert the images
     trial.data = replace(trial.data, train_inputs=inputs)
-    assert before and all(map(torch.equal, before, trial.recalibrate(trial.initial)))
+    assert before and all(map(torch.equal, before, trial.recalibrate(trial.initial), strict=True))
 
 
 def test_regular_run_uses_full_training_and_test_sets() -> None:

@@ -1,7 +1,5 @@
 """Guest script that builds networks, and checks each against its plan as a run does."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

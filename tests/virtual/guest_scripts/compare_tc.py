@@ -1,7 +1,5 @@
 """Guest script that shapes one network over netlink and another with tc commands, and lists the qdiscs of both."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

@@ -1,7 +1,5 @@
 """Guest script that runs `testbed network measure` on hosts that fail in various ways."""
 
-from __future__ import annotations
-
 import io
 import json
 import signal

@@ -1,7 +1,5 @@
 """Guest script that exercises the Mininet API and CLI on an emulated network."""
 
-from __future__ import annotations
-
 import io
 import json
 import logging

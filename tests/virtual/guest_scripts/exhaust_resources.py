@@ -1,7 +1,5 @@
 """Guest script that exhausts each shared resource in turn and reports the monitor's non-zero counters."""
 
-from __future__ import annotations
-
 import json
 import socket
 import time

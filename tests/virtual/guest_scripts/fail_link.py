@@ -1,7 +1,5 @@
 """Guest script that takes a link down during a transfer and reports RTTs, goodput and port counters."""
 
-from __future__ import annotations
-
 import json
 import sys
 import threading

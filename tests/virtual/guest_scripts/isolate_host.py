@@ -1,7 +1,5 @@
 """Guest script that disconnects the first host twice and reports what its peers observe."""
 
-from __future__ import annotations
-
 import json
 import socket
 import sys

@@ -1,7 +1,5 @@
 """Guest script that runs TCP flows from h1 to h2 on each of several networks, and reads the counters of the ports."""
 
-from __future__ import annotations
-
 import json
 import select
 import socket

@@ -1,7 +1,5 @@
 """Guest script that measures packet loss and jitter with one-way UDP probes."""
 
-from __future__ import annotations
-
 import json
 import socket
 import statistics

@@ -1,7 +1,5 @@
 """Guest script that builds a network and reports its RTTs, goodputs and port counters."""
 
-from __future__ import annotations
-
 import json
 import sys
 import time

@@ -1,7 +1,5 @@
 """Guest script that measures the RTT under load for each queueing discipline."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

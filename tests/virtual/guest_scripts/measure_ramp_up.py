@@ -1,7 +1,5 @@
 """Guest script that measures TCP ramp-up on a long fat network for each congestion control algorithm."""
 
-from __future__ import annotations
-
 import json
 import select
 import socket

@@ -1,7 +1,5 @@
 """Guest script that sends 130 datagrams through a capture with room for 100."""
 
-from __future__ import annotations
-
 import json
 import socket
 import sys

@@ -1,7 +1,5 @@
 """Guest script that reconfigures a port under load and reports arrival times and drops."""
 
-from __future__ import annotations
-
 import json
 import socket
 import sys

@@ -1,7 +1,5 @@
 """Guest script that takes the measurements of `testbed network measure`, and prints its traffic."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

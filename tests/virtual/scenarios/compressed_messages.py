@@ -1,7 +1,5 @@
 """Scenario that checks quantised, sparse and quorum-based communication on any engine."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from testbed.api import Algorithm, Node, NoHyper, decode_sparse, dequantise, quantise, sparse_vector

@@ -4,8 +4,6 @@ The latency to the hub is 10 ms for w1, 20 ms for w2, and 40 ms (at 5 Mbit/s) fo
 each stage that they pass.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from testbed.api import Algorithm, DeadlineExceededError, Node, NoHyper, PeerLostError, Vector

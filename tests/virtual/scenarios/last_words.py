@@ -1,7 +1,5 @@
 """Scenario in which the server counts the messages of a worker until it learns that the worker has crashed."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from testbed.api import Algorithm, Node, NoHyper, PeerLostError

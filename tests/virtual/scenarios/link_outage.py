@@ -4,8 +4,6 @@ w2 is already connected. w3 connects just before the outage, so the final ACK of
 during the outage. Each worker records a note on success.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from testbed.api import Algorithm, Node, NoHyper, Vector

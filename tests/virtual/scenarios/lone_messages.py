@@ -1,7 +1,5 @@
 """Scenario in which each worker warms up its connection to the server, and then sends one message at a time."""
 
-from __future__ import annotations
-
 import asyncio
 
 import numpy as np

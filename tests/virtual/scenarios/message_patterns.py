@@ -1,7 +1,5 @@
 """Scenario that logs the duration of several communication patterns, each on connections that are already open."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 import numpy as np

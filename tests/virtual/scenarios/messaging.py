@@ -3,8 +3,6 @@
 Each case runs in a separate time slot. Every worker records the case name on success, or the error on failure.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from testbed.api import Algorithm, DeadlineExceededError, Node, NoHyper, PeerLostError, Vector, split_evenly

@@ -1,7 +1,5 @@
 """Scenario that exercises the node API and asserts the results."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from testbed.api import Algorithm, DeadlineExceededError, Message, Node, NoHyper, PeerLostError, Vector

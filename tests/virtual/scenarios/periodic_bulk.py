@@ -1,7 +1,5 @@
 """Scenario in which w1 sends 2 MB to w2 every 10 s, each followed by a control message."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

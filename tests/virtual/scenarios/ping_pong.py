@@ -1,7 +1,5 @@
 """Scenario with 200 round trips of control messages between w1 and w2."""
 
-from __future__ import annotations
-
 from testbed.api import Algorithm, Node, NoHyper
 
 NUM_PINGS = 200

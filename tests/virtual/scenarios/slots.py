@@ -1,7 +1,5 @@
 """The runner of scenarios whose cases each have a time slot."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from testbed.api import Node

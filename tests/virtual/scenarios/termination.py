@@ -1,7 +1,5 @@
 """Scenarios for uncaught exceptions and deadlocks, selected by the `case` hyperparameter."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The shades in which a colour is legible on a light and on a dark page."""
 
-from __future__ import annotations
-
 import colorsys
 from functools import cache
 

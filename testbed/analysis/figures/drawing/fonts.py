@@ -1,14 +1,12 @@
 """Font fallback and escaping for user-supplied text, including scripts that Matplotlib's default font lacks."""
 
-from __future__ import annotations
-
 import logging
 import re
 import textwrap
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import cache, wraps
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 import matplotlib
 from matplotlib.axes import Axes
@@ -17,9 +15,6 @@ from matplotlib.font_manager import FontProperties, fontManager, get_font
 from matplotlib.text import Text
 from matplotlib.textpath import text_to_path
 from matplotlib.ticker import FixedFormatter, FuncFormatter
-
-_Args = ParamSpec("_Args")
-_Figure = TypeVar("_Figure", bound=Figure | None)
 
 log = logging.getLogger(__name__)
 MAX_SITE_CHARS = 24
@@ -123,11 +118,11 @@ def sanitise_figure(figure: Figure) -> None:
                 axis.set_major_formatter(_EscapingFormatter(formatter.func))
 
 
-def escape_text(draw: Callable[_Args, _Figure]) -> Callable[_Args, _Figure]:
+def escape_text[**P, F: Figure | None](draw: Callable[P, F]) -> Callable[P, F]:
     """Decorate a plot function so that user-supplied text in the returned figure is safe to render."""
 
     @wraps(draw)
-    def draw_escaped(*args: _Args.args, **kwargs: _Args.kwargs) -> _Figure:
+    def draw_escaped(*args: P.args, **kwargs: P.kwargs) -> F:
         figure = draw(*args, **kwargs)
         if figure is not None:
             sanitise_figure(figure)

@@ -1,7 +1,5 @@
 """A figure that Jupyter displays inline without pyplot or `%matplotlib inline`."""
 
-from __future__ import annotations
-
 from io import BytesIO
 
 from matplotlib.figure import Figure

@@ -1,7 +1,5 @@
 """Final layout pass, which thins overlapping tick labels, shortens titles and freezes the layout."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import matplotlib

@@ -1,10 +1,8 @@
 """Placement of a label along a horizontal line, avoiding curves and markers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import product
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy as np
 import numpy.typing as npt
@@ -12,8 +10,8 @@ from matplotlib.axes import Axes
 from matplotlib.backends.backend_agg import FigureCanvasAgg
 from matplotlib.text import Annotation
 
-FloatArray: TypeAlias = npt.NDArray[np.float64]
-Curve: TypeAlias = tuple[FloatArray, FloatArray]
+type FloatArray = npt.NDArray[np.float64]
+type Curve = tuple[FloatArray, FloatArray]
 """Step function, given as sorted x values and the y value of each step."""
 
 X_OFFSET, OFFSET_ABOVE, OFFSET_BELOW = 4, 3, -10

@@ -1,7 +1,5 @@
 """Bandwidth of each link port over time, reconstructed from the network spec and the recorded link changes."""
 
-from __future__ import annotations
-
 import itertools
 from collections import Counter
 from collections.abc import Collection

@@ -3,13 +3,11 @@
 Matplotlib's maps and the report's share it. Lengths are in any unit that is the same on both axes.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import numpy as np
 import numpy.typing as npt
@@ -18,7 +16,7 @@ from testbed.analysis.figures.drawing.point_labels import Points
 from testbed.analysis.text.environment import choose_rate_unit, format_range
 from testbed.network.model import Link, Network, Site
 
-Array: TypeAlias = npt.NDArray[np.float64]
+type Array = npt.NDArray[np.float64]
 
 MAX_KAMADA_SITES = 100
 """Maximum number of sites for the Kamada-Kawai layout, which takes minutes on larger graphs."""

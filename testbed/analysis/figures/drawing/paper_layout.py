@@ -3,12 +3,10 @@
 Figures have page or column width and are meant to be included without scaling.
 """
 
-from __future__ import annotations
-
 import html
 from base64 import b64encode
 from collections.abc import Sequence
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy as np
 from matplotlib import colormaps
@@ -39,7 +37,7 @@ TITLE_GID, NOTE_GID = "title", "note"
 """Artist IDs of the left and right parts of a panel title."""
 OPTIONAL_GID = "optional"
 """Artist ID of a label that is omitted if it collides with other text."""
-FigureLike: TypeAlias = Figure | SubFigure
+type FigureLike = Figure | SubFigure
 """Container of panels."""
 PHASE_COLOURS = dict(zip(PHASES, ("#004488", "#DDAA33", "#E3E3E3"), strict=True))
 """Blue and yellow from Paul Tol's greyscale-safe high-contrast scheme, and light grey for other waits."""

@@ -1,7 +1,5 @@
 """Encoding of figures as PNG."""
 
-from __future__ import annotations
-
 from io import BytesIO
 
 from matplotlib.figure import Figure

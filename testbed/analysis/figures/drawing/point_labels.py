@@ -1,11 +1,8 @@
 """Greedy placement of point labels with overlap avoidance."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping
 from itertools import product
-from typing import TypeAlias
 
 import numpy as np
 from matplotlib.axes import Axes
@@ -17,8 +14,8 @@ from numpy.typing import NDArray
 from testbed.analysis.figures.drawing.fonts import sanitise_text
 from testbed.analysis.figures.drawing.styles import BLACK, GREY
 
-Points: TypeAlias = Mapping[str, tuple[float, float]]
-Pixels: TypeAlias = NDArray[np.float64]
+type Points = Mapping[str, tuple[float, float]]
+type Pixels = NDArray[np.float64]
 
 DIRECTIONS = [math.radians(degrees) for degrees in (0, 180, 90, 270, 45, 315, 135, 225)]
 """Candidate directions from a point to its label, in order of preference."""

@@ -1,7 +1,5 @@
 """Run selection for single-run figures."""
 
-from __future__ import annotations
-
 import statistics
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Layout of screen figures: a one-line title, the panels and a short footnote."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """The markers of learning curves. A filled marker is always at the target, with the value that the table gives."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Grouping of workers, so that the size of a per-worker figure does not grow beyond a few dozen rows."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Plot of the two factors of time to target: time per epoch and epochs to target."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from typing import Any

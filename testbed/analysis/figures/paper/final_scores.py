@@ -1,7 +1,5 @@
 """Strip plot of the final scores, showing each seed, the mean and its interval."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

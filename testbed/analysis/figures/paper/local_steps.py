@@ -1,7 +1,5 @@
 """Heat map of the number of local steps per worker and round."""
 
-from __future__ import annotations
-
 import numpy as np
 import numpy.typing as npt
 import pandas as pd

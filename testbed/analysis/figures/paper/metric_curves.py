@@ -1,7 +1,5 @@
 """Plots of the further metrics against time, with a panel for each configuration of a sweep."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 

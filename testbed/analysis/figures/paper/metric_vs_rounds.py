@@ -1,7 +1,5 @@
 """Plot of the target metric against rounds and samples, which are independent of network speed."""
 
-from __future__ import annotations
-
 from testbed.analysis.algorithm_names import get_display_names
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.figures.drawing import paper_layout as paper

@@ -1,7 +1,5 @@
 """The table of each entry's settings, searched values and reference, in LaTeX."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from testbed.analysis.entries import EntryText, describe_entries
@@ -53,7 +51,7 @@ def _format_entries(entries: Sequence[EntryText]) -> str:
 
 def _format_row(cells: Sequence[str], widths: Sequence[float]) -> str:
     """Format as many cells as there are widths."""
-    return " & ".join(map(_format_cell, cells, widths)) + r" \\"
+    return " & ".join(map(_format_cell, cells, widths, strict=False)) + r" \\"
 
 
 def _format_cell(text: str, width: float) -> str:

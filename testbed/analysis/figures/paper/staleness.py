@@ -1,7 +1,5 @@
 """Histogram of update staleness, measured when the server applies each update."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 import numpy as np

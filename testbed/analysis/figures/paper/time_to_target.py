@@ -1,7 +1,5 @@
 """Strip plot of time to target, showing each seed, the median and its interval."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

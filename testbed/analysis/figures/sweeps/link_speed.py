@@ -1,7 +1,5 @@
 """Plot of compute utilisation against bandwidth, compared with an ideal link."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Lines of a quantity against the longest axis of a sweep, with a panel per combination of the other axes."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import astuple

@@ -1,11 +1,8 @@
 """Learning curves of a small sweep, with a panel for each algorithm and a line for each configuration."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from itertools import cycle
-from typing import TypeAlias
 
 from matplotlib.figure import Figure
 from matplotlib.ticker import PercentFormatter
@@ -20,7 +17,7 @@ from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.caption import describe_setup
 from testbed.analysis.text.formatting import capitalise
 
-Configurations: TypeAlias = Sequence[tuple[Mapping[str, str], Comparison]]
+type Configurations = Sequence[tuple[Mapping[str, str], Comparison]]
 COLUMNS = 3
 CONFIG_COLOURS = ("#332288", "#B8860B", "#44AA99", "#882255", "#6699CC", "#117733", "#AA4499")
 """The colours of configurations, which no algorithm has."""

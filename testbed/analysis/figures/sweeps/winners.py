@@ -1,7 +1,5 @@
 """Grid of the fastest algorithm, its time and its margin per configuration, for sweeps with many algorithms."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from textwrap import fill

@@ -5,8 +5,6 @@ one. Two hosts with several devices use a tree instead. Buckets hold whole tenso
 the last two thirds of the step. The headline gives the estimate first if it is shorter than the algorithm's step.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from dataclasses import replace

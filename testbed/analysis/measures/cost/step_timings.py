@@ -1,7 +1,5 @@
 """The mean step of plans and of timing-only programs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from testbed.analysis.measures.cost.ddp_estimate import estimate_ddp, resembles_ddp

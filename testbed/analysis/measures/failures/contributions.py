@@ -1,7 +1,5 @@
 """Each worker's share of the accepted updates, and compute time whose result was never used."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection
 

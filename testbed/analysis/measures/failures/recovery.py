@@ -1,7 +1,5 @@
 """Detection and recovery times of each outage."""
 
-from __future__ import annotations
-
 import math
 from functools import cached_property
 

@@ -1,7 +1,5 @@
 """Per-algorithm statistics on outages, stalls, lost work and ignored workers."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterable, Mapping

@@ -4,8 +4,6 @@ A node that cannot continue records a `stalled` note. A node that waits for a me
 that was lost silently, does not, so stalls are also inferred from the time since the workers last computed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import NamedTuple

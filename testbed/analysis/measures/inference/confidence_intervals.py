@@ -6,8 +6,6 @@ never leaves the range of the sample, which contains the median in only 75% of e
 One unusually slow run widens the interval of a speedup, even if it is a rival's. `seeds: auto` copes with such runs.
 """
 
-from __future__ import annotations
-
 import math
 import statistics
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """The choice of the algorithms that get more seeds under `seeds: auto`."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 

@@ -12,8 +12,6 @@ rate 5% / k for k algorithms. A false winner must beat one given algorithm that 
 most k candidates, so the probability of a false winner is at most 5%.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass

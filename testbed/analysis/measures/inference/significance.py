@@ -1,7 +1,5 @@
 """Ratios between two algorithms, their confidence intervals, and tests for a lead or a tie."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import replace

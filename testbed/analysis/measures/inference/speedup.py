@@ -1,7 +1,5 @@
 """Speedup ratios of two times, with support for censored times."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass

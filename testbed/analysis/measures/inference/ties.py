@@ -1,7 +1,5 @@
 """Why neither of two algorithms leads: their times are close, or the evaluations or the seeds are too few."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 

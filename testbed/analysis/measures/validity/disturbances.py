@@ -4,8 +4,6 @@ Messages tell when an algorithm used a route, and the counters of ports confirm 
 record no messages, and ECMP and controllers choose their own paths, so there the counters decide alone.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Winners that fall back from the target, and that a larger `horizon.sustain` could displace."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 from itertools import groupby

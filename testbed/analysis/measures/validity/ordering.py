@@ -1,7 +1,5 @@
 """Results that depend on the order in which a network lists its links or hosts."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 from testbed.api.graph_planning import LISTED_EDGES

@@ -1,7 +1,5 @@
 """Detection of packet loss that is too heavy for accurate times."""
 
-from __future__ import annotations
-
 import math
 from itertools import islice, permutations
 

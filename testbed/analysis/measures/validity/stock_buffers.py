@@ -3,8 +3,6 @@
 A connection carries at most one window per round trip. The estimates apply that limit to the recorded traffic.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The weight that each algorithm gives a worker's loss, which determines the objective that it minimises."""
 
-from __future__ import annotations
-
 from testbed.api import Traits
 from testbed.record.results import Results
 

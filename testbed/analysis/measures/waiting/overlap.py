@@ -1,7 +1,5 @@
 """Overlap of the workers' computation with their transfers to and from a server."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from itertools import islice
 

@@ -1,7 +1,5 @@
 """The table of what each site gains from taking part."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Merging of the descriptions of a sweep's configurations into one, with ranges for the numbers that differ."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence

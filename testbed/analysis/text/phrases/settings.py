@@ -3,8 +3,6 @@
 A `list_` function returns noun phrases, and a `state_` function returns clauses that can each be a sentence.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 
 from testbed.analysis.text.costs import get_throughputs

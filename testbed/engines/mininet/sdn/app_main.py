@@ -5,8 +5,6 @@ The process reads a JSON object from stdin, with the "controller", the number of
 its last line. All other output goes to stderr.
 """
 
-from __future__ import annotations
-
 import inspect
 import json
 import logging

@@ -1,7 +1,5 @@
 """Additional requirements of networks with `forwarding: sdn`."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 from importlib.util import find_spec

@@ -4,8 +4,6 @@ Hosts send all frames to their gateway's MAC address, and the egress switch subs
 Neither ARP nor flooding is needed, so the topology may contain loops.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from typing import Any

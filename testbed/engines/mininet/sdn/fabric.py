@@ -3,8 +3,6 @@
 Compared with routers, a run takes one to three seconds longer to start, and about 20 ms longer per virtual second.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import select

@@ -3,11 +3,8 @@
 Paths come from `testbed.network.routes`, so that routed and SDN networks forward identically.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import TypeAlias
 
 from testbed.network.model import Network
 from testbed.network.plan import Plan
@@ -27,9 +24,9 @@ class Flow:
     """MAC address of the attached host; empty if the port connects to another switch."""
 
 
-FlowTable: TypeAlias = dict[tuple[str, int], Flow]
+type FlowTable = dict[tuple[str, int], Flow]
 """Flows by destination (address, prefix length)."""
-Adjacency: TypeAlias = Mapping[tuple[str, str], int]
+type Adjacency = Mapping[tuple[str, str], int]
 """Output port by (site, neighbouring site)."""
 
 

@@ -5,8 +5,6 @@ second line, {"records": DIRECTORY, "start": SECONDS, "times": [SECONDS, ...]}, 
 is printed after the last one. A third line, {"end": SECONDS}, ends the samples early. The process exits on EOF.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

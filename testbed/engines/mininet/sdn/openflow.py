@@ -1,7 +1,5 @@
 """Imports from os-ken, with a fallback to the API-compatible Ryu."""
 
-from __future__ import annotations
-
 import os
 
 # Must be set before the first import. Native threads avoid monkey-patching the standard library.

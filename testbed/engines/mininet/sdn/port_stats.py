@@ -1,18 +1,16 @@
 """Recording of OpenFlow port statistics."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Sequence
-from typing import Any, TypeAlias
+from typing import Any
 
 from testbed.engines.mininet.sdn.controller import ShortestPaths
 from testbed.engines.mininet.sdn.openflow import MAIN_DISPATCHER, Application, hub, ofp_event, ofproto_v1_3, set_ev_cls
 from testbed.network.plan import Plan
 from testbed.node.process.journal import Journal
 
-Counts: TypeAlias = tuple[int, int, int]
+type Counts = tuple[int, int, int]
 """Port counters: (tx_bytes, tx_packets, tx_dropped)."""
 MAX_SLEEP = 1.0
 """Seconds within which the monitor notices that the run has ended early."""

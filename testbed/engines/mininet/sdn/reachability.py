@@ -1,7 +1,5 @@
 """A check that hosts can exchange TCP segments, which also lets a controller learn where they are."""
 
-from __future__ import annotations
-
 import errno
 import select
 import socket
@@ -9,11 +7,11 @@ import time
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
-from typing import Any, TypeAlias
+from typing import Any
 
 from testbed.engines.mininet.namespaces import use_netns
 
-HostPair: TypeAlias = tuple[str, str]
+type HostPair = tuple[str, str]
 TIMEOUT = 40.0
 """Seconds without a newly connected pair after which the check fails. A spanning tree takes 30 s to form."""
 _CLOSED_PORT = 50_002

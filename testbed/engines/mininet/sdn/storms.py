@@ -1,7 +1,5 @@
 """Detection of frames that circulate in a loop of switches."""
 
-from __future__ import annotations
-
 import ctypes
 import socket
 import struct

@@ -7,8 +7,6 @@ The network check runs on a copy of the network with routers, so that the applic
 estimated error of `scale` and the links of `every` events follow the shortest paths, whatever the controller chooses.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import select

@@ -1,7 +1,5 @@
 """Open vSwitch daemons for one network, with a private run directory and network namespace."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

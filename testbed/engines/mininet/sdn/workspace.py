@@ -6,8 +6,6 @@ exported, and receives all changes. Runs therefore affect neither each other nor
 The controller sees a file that a program creates within a second.
 """
 
-from __future__ import annotations
-
 import base64
 import os
 import re

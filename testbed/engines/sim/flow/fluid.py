@@ -4,8 +4,6 @@ The model is deterministic, and the caller supplies the time. Rates are recomput
 connected to a change through shared ports. Starting or ending a flow does not affect a port that cannot be full.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from heapq import heappop, heappush

@@ -4,8 +4,6 @@ A message arrives one propagation delay after its last byte passes the bottlenec
 adds queueing delay and retransmissions; see `tcp/cwnd.py`. Its cost hardly depends on message sizes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

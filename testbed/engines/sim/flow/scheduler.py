@@ -1,7 +1,5 @@
 """Event-loop driver for the fluid model, with a single timer for the next flow completion."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import defaultdict

@@ -4,8 +4,6 @@ Run `python -m testbed.engines.sim.packet.build` after changing a file in `core/
 extra, and its version is fixed so that anyone can reproduce the module byte for byte.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from importlib import metadata

@@ -1,7 +1,5 @@
 """A TCP connection in the packet model, as the sending process sees it."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from typing import Protocol

@@ -3,8 +3,6 @@
 Packets are handled by a compiled core, which runs between the events of the event loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import Counter, deque

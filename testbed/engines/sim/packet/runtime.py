@@ -1,7 +1,5 @@
 """An instance of the compiled packet model. See `core/interface.c` for the other side of this interface."""
 
-from __future__ import annotations
-
 import ctypes
 import math
 from array import array

@@ -1,7 +1,5 @@
 """The fork server for simulated runs, which preloads their modules."""
 
-from __future__ import annotations
-
 import multiprocessing
 import tempfile
 from collections.abc import Iterable

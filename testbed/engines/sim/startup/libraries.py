@@ -4,8 +4,6 @@ The user's own modules are left to each run, so that runs share none of their st
 would have an effect that a fork does not reproduce.
 """
 
-from __future__ import annotations
-
 import ast
 import json
 import os
@@ -101,7 +99,7 @@ def _list_run_libraries(run: RunSpec) -> list[str]:
         sources = [file.path.read_bytes() for file in manifest.sources if file.path.suffix == ".py"]
         with warnings.catch_warnings(action="ignore"):
             trees = [ast.parse(source) for source in sources]
-    except (OSError, SyntaxError, ValueError, RecursionError):  # reported by the run
+    except OSError, SyntaxError, ValueError, RecursionError:  # reported by the run
         return []
     if any(map(_CONFIGURES_IMPORTS.search, sources)):
         return []

@@ -4,8 +4,6 @@ The copy is made before the process starts a thread or executes user code. It th
 in the modules that it has already imported.
 """
 
-from __future__ import annotations
-
 import fcntl
 import logging
 import os
@@ -94,7 +92,7 @@ def _serve(channel: socket.socket) -> NoReturn:
         os.environ.clear()
         os.environ.update(variables)
         exec(program, {"__name__": "__main__"})
-    except (EOFError, SystemExit):  # the parent has ended
+    except EOFError, SystemExit:  # the parent has ended
         pass
     except BaseException:
         traceback.print_exc()

@@ -4,8 +4,6 @@
 terminal. Both need only the standard library, because set-up runs them while packages are still being installed.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

@@ -4,8 +4,6 @@ The kernel is installed atomically as `<cache>/wan-testbed/kernel-<key>/linux`, 
 Nothing is written outside the cache directory.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import re
@@ -15,7 +13,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import IO, TypeAlias
+from typing import IO
 
 from testbed.engines.virtual.kernel.commands import CommandError, CommandRunner, CommandTimeoutError
 from testbed.engines.virtual.kernel.configuration import find_missing_options
@@ -42,7 +40,7 @@ from testbed.system.locks import acquire_lock
 from testbed.system.resources import count_cpus
 
 # Arguments: stage, objects compiled, objects expected (the number varies slightly between releases).
-ProgressCallback: TypeAlias = Callable[[str, int, int], None]
+type ProgressCallback = Callable[[str, int, int], None]
 
 EXPECTED_OBJECTS = 700
 IDLE_TIMEOUT = 1200.0

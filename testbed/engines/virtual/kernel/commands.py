@@ -1,7 +1,5 @@
 """Execution of build commands, with logging and an idle timeout."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

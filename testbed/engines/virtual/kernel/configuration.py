@@ -3,8 +3,6 @@
 Kconfig silently drops options with unmet dependencies. A guest without netem would boot but give wrong results.
 """
 
-from __future__ import annotations
-
 import re
 
 _OPTION = re.compile(r"^(CONFIG_\w+)=(.*)$", re.MULTILINE)

@@ -1,7 +1,5 @@
 """Lookup of a usable guest kernel. It needs neither the source nor a compiler."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path
@@ -65,7 +63,7 @@ def read_metadata(kernel: Path) -> dict[str, Any]:
     """Return the provenance of a kernel, or an empty dict if it is unknown."""
     try:
         return dict(json.loads(kernel.with_name(METADATA_FILE).read_text()))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
 
 

@@ -1,7 +1,5 @@
 """Progress display of the kernel build."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import suppress
 from pathlib import Path

@@ -3,8 +3,6 @@
 A different compiler or source version shifts virtual times slightly, so the key covers every input.
 """
 
-from __future__ import annotations
-
 import hashlib
 import platform
 import shutil

@@ -3,8 +3,6 @@
 Runs on different kernels are not combined, so every source of `RELEASE` precedes those of other releases.
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack

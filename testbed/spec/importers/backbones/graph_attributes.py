@@ -1,12 +1,10 @@
 """Interpretation of the attributes of a graph's edges and nodes, which are read like the columns of a table."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from statistics import median
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 from testbed.listing import format_count, format_names
 from testbed.spec.importers.backbones.topohub import SECONDS_PER_KM
@@ -29,7 +27,7 @@ _CONVENTIONS = {"bandwidthup": "KiB/s", "bandwidthdown": "KiB/s", "packetloss": 
 _ZOO_RATES = ("linkspeedraw", "linklabel", "linkspeed", "linkspeedunits")
 _EARTH_CIRCUMFERENCE_KM = 40_075
 
-Position: TypeAlias = tuple[float, float]
+type Position = tuple[float, float]
 """Latitude and longitude in degrees."""
 
 
@@ -150,7 +148,7 @@ def _parse_zoo_rate(edge: Mapping[str, Any]) -> float | None:
     try:
         raw = float(edge.get("LinkSpeedRaw", 0))
         return raw if raw > 0 else parse_quantity(str(edge.get("LinkLabel", "")), RATE)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None
 
 

@@ -1,7 +1,5 @@
 """Importer for the topohub package: Internet Topology Zoo, SNDlib, CAIDA and synthetic networks."""
 
-from __future__ import annotations
-
 from functools import cache
 from importlib import resources
 

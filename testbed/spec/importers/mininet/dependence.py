@@ -5,8 +5,6 @@ Code that did not run cannot be observed. This module therefore follows values t
 regardless of the order of statements. Its findings only decide on warnings, and never change the network.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Callable, Iterator, Mapping

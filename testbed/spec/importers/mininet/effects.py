@@ -3,8 +3,6 @@
 They patch the standard library for good, so only the child process of `script.py` may install them.
 """
 
-from __future__ import annotations
-
 import builtins
 import gc
 import io

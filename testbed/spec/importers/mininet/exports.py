@@ -1,7 +1,5 @@
 """The files that a Mininet script wrote, packed for its controller."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import os

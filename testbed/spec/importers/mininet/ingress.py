@@ -1,18 +1,16 @@
 """Shaping of the traffic that arrives at an interface, which Linux redirects to an ifb device; see tc-mirred(8)."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Any, TypeAlias
+from typing import Any
 
 from testbed.spec.importers.mininet.links import read_egress
 from testbed.spec.importers.mininet.notes import DEPENDENT_SHAPING, SHAPE_PEER, Notes
 from testbed.spec.importers.mininet.queues import Egress
 
-_Step: TypeAlias = Mapping[str, Any]
+type _Step = Mapping[str, Any]
 _REDIRECTS_ALL = re.compile(
     r".* (u32 match (ip (src|dst) 0\.0\.0\.0/0|u32 0 0( at 0)?)|matchall)( (flowid|classid) \S+)?( action connmark)?"
     r" action mirred egress redirect( index \d+)? dev (?P<device>\S+)"

@@ -4,8 +4,6 @@ Mininet's own classes keep their bookkeeping, so names, ports, addresses and sub
 methods that reach the operating system are replaced. Commands succeed without any output.
 """
 
-from __future__ import annotations
-
 import builtins
 import importlib
 import inspect

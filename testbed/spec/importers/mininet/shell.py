@@ -1,7 +1,5 @@
 """The command line of a Mininet script, and the shell commands that it issues. Nothing is executed or expanded."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

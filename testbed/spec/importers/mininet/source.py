@@ -1,7 +1,5 @@
 """What the source of a Mininet script shows about code that is not run."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 from typing import Any

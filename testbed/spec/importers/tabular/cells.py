@@ -3,8 +3,6 @@
 A worksheet becomes the CSV text that Excel would export, so it is read by the same rules.
 """
 
-from __future__ import annotations
-
 import csv
 import gzip
 import io

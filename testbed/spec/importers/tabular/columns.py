@@ -4,8 +4,6 @@ Traces, matrices and graphs share this reader. It applies the user's `ColumnMapp
 their headings, and suggests the mapping to add if it cannot.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -13,7 +11,6 @@ from dataclasses import replace
 from decimal import Decimal
 from itertools import islice
 from statistics import median
-from typing import TypeAlias
 
 from testbed.listing import format_count, format_names
 from testbed.spec.importers.tabular.csv_header import parse_heading
@@ -44,11 +41,11 @@ _TIME_NAMES = ("t", "time", "timestamp", "elapsed", "duration", "interval")
 _SAMPLE_SIZE = 1000
 """Number of values used to infer a unit."""
 
-Selection: TypeAlias = dict[str, Column]
+type Selection = dict[str, Column]
 """Columns by quantity."""
-Values: TypeAlias = list[float | None]
+type Values = list[float | None]
 """A column in base units. None is a missing measurement."""
-UnitGuesser: TypeAlias = Callable[[str, Column, Sequence[float]], str]
+type UnitGuesser = Callable[[str, Column, Sequence[float]], str]
 """Function from a quantity, its column and a sample of its numbers to the likely unit, or to an empty string."""
 
 

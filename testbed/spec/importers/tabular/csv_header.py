@@ -4,8 +4,6 @@
 an empty name.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from dataclasses import dataclass

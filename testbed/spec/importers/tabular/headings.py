@@ -3,8 +3,6 @@
 If a quantity has several statistics, the order of preference is the mean, the median, the plain value and the minimum.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from functools import cached_property

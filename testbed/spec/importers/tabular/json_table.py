@@ -1,7 +1,5 @@
 """Conversion of JSON and JSON Lines to a table."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -43,7 +41,7 @@ def parse_documents(path: Path, text: str) -> tuple[list[Any], list[str]]:
                 return documents, [f"ignored the incomplete record on line {text.count(chr(10), 0, position) + 1}"]
             problem = f"invalid JSON: {error.msg[0].lower()}{error.msg[1:]}"
             raise file_error(path, error.lineno, f"{problem}; check that the file is complete.") from None
-        except (RecursionError, ValueError):
+        except RecursionError, ValueError:
             raise file_error(path, None, "invalid JSON: too deeply nested, or a number is too long.") from None
         documents.append(document)
         position = space.end() if (space := _SPACE.match(text, position)) else position

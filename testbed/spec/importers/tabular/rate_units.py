@@ -1,7 +1,5 @@
 """Evidence for the unit of a rate column whose heading has none. The magnitude alone cannot tell bits from bytes."""
 
-from __future__ import annotations
-
 import re
 from decimal import Decimal
 from statistics import median

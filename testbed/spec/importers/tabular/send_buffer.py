@@ -8,8 +8,6 @@ a steady link shows bursts, with intervals of 0 bytes between them. The estimate
 3. reduces that rate to the receiver's total, if the log has one, starting with the time in which the buffer grew.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import accumulate, groupby, pairwise, takewhile
 from statistics import median

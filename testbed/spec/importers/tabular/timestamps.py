@@ -1,7 +1,5 @@
 """Parsing of a column of dates and times of day, in the notations that loggers and spreadsheets use."""
 
-from __future__ import annotations
-
 import re
 import warnings
 from collections.abc import Sequence
@@ -118,14 +116,14 @@ def _parse_with_pandas(text: str) -> Decimal | None:
     try:
         with warnings.catch_warnings(action="ignore"):
             return _to_seconds(pd.Timestamp(re.sub(r" (?![AP]M\b)[A-Z]{2,3}T\b", "", text)).to_pydatetime())
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 
 def _parse_with_pattern(text: str, pattern: str) -> Decimal | None:
     try:
         return _to_seconds(datetime.strptime(text, pattern))
-    except (ValueError, re.error):
+    except ValueError, re.error:
         return None
 
 

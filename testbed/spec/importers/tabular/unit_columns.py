@@ -1,7 +1,5 @@
 """Columns that hold the unit of another column in each row, as in `bandwidth,unit`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from testbed.spec.importers.tabular.csv_table import Row

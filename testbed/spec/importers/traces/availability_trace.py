@@ -8,8 +8,6 @@ Without a host column, the first and the last layout describe a single machine. 
 dates are relative to the earliest one.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections import defaultdict
@@ -18,7 +16,6 @@ from decimal import Decimal
 from itertools import count, pairwise
 from operator import itemgetter
 from pathlib import Path
-from typing import TypeAlias
 
 from testbed.listing import MAX_LISTED, format_count
 from testbed.spec.importers.tabular.columns import MISSING, ColumnReader, format_column
@@ -61,7 +58,7 @@ _DOWN_FLAG = re.compile(r"(?:(?:is|was|has) )?(?:down|offline|unavailable|inacti
 _BOOLEANS = ("1", "1.0", "true", "yes", "0", "0.0", "false", "no")
 _OUTAGE_HEADING = re.compile(r"\b(?:down|downtime|outage|fail|failed|failure|offline)\b")
 
-_Events: TypeAlias = dict[str, list[tuple[Decimal, bool]]]
+type _Events = dict[str, list[tuple[Decimal, bool]]]
 """Times at which each machine was observed, and whether it was available."""
 
 

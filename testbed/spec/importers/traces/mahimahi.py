@@ -10,8 +10,6 @@ Winstein et al., "Stochastic Forecasts Achieve High Throughput and Low Delay ove
 al., "Mahimahi: Accurate Record-and-Replay for HTTP", 2015.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import pairwise

@@ -3,8 +3,6 @@
 The file has a header such as `seconds` or "Step (ms)" and one step per row. Other columns are ignored.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The time axis of a trace: elapsed times, Unix timestamps, dates, interval lengths or a fixed interval."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Verdicts on a claim over several configurations."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from testbed.analysis.measures.summary import Summary

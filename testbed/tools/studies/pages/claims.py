@@ -1,7 +1,5 @@
 """The claims page: published claims and open questions, compared with measured results."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass

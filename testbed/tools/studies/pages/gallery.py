@@ -1,7 +1,5 @@
 """The gallery page: the question, result, figure and command of each experiment."""
 
-from __future__ import annotations
-
 from textwrap import fill
 
 from testbed.analysis.text.formatting import escape_markdown, format_code, format_image

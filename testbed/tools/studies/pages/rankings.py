@@ -1,7 +1,5 @@
 """Tables that compare algorithms across configurations: times to target, ties and performance profiles."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """One call of a custom dataset's loader, whose result becomes an entry of the cache."""
 
-from __future__ import annotations
-
 import hashlib
 import random
 import re

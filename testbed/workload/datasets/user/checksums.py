@@ -3,11 +3,9 @@
 They are weighted sums rather than hashes, because another process or machine may round differently.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Callable, Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy as np
 
@@ -16,7 +14,7 @@ from testbed.workload.datasets.base import Array
 from testbed.workload.datasets.batches import map_leaves, open_objects, to_array
 from testbed.workload.seeding import seed_global_rngs
 
-Read: TypeAlias = Callable[[Array], tuple[Any, Any]]
+type Read = Callable[[Array], tuple[Any, Any]]
 """Function that returns the inputs and the labels of some samples."""
 NUM_BATCHES = 16
 BATCH_SIZE = 2

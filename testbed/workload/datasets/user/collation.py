@@ -4,8 +4,6 @@ A batch that holds one sample twice has that sample's label, however it is sorte
 with a collate function that calls `squeeze` or pairs its samples.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from copy import deepcopy
 from typing import Any
@@ -40,7 +38,7 @@ def mixes_samples(source: LazySource, indices: Array) -> bool:
         with seed_global_rngs(0):
             moved = {part for index, batch in enumerate(batches) for part in _iter_moved_parts(source, batch, index)}
             return any(_belongs_to_sample(source, probed, part) for part in sorted(moved))
-    except (Exception, SystemExit):  # the runs may never form such a batch
+    except Exception, SystemExit:  # the runs may never form such a batch
         return False
 
 
@@ -90,7 +88,7 @@ def _can_read(source: LazySource, indices: Array, size: int) -> bool:
     try:
         with seed_global_rngs(0):
             source.read(np.resize(indices, size))
-    except (Exception, SystemExit):
+    except Exception, SystemExit:
         return False
     return True
 

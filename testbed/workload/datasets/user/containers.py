@@ -1,7 +1,5 @@
 """What PyTorch's containers say about their samples: subsets, samplers, label lists and class folders."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ A command selects one entry. Its processes find that in an environment variable,
 deleted. Commands whose loaders return different data can therefore run at the same time.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import os

@@ -3,8 +3,6 @@
 This identifies a dataset whose content cannot: one that is too slow to hash, or that differs between two calls.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import tempfile

@@ -1,7 +1,5 @@
 """The globals of a loader's files, which are compared before and after its call."""
 
-from __future__ import annotations
-
 import hashlib
 import pickle
 import warnings

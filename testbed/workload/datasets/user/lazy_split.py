@@ -1,7 +1,5 @@
 """Copies and overlapping windows among the samples of a loader that returns no test set."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable
 from typing import Any
 
@@ -95,7 +93,7 @@ def choose_split(name: str, source: LazySource, read_classes: Callable[[], Array
     copies = _find_copies(samples, source)
     try:
         has_windows = samples.width > 0 and is_series(samples.read_rows, sites, samples.width)
-    except (_Irregular, UserCodeError):
+    except _Irregular, UserCodeError:
         has_windows = False
     if copies is None and not has_windows:
         return None

@@ -1,7 +1,5 @@
 """Detection of data that inflates test scores: test samples in the training set, and features that number the rows."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Hashable, Sequence

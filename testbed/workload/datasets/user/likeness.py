@@ -1,7 +1,5 @@
 """Detection of samples that must not be split between training and testing: copies, visits and windows of a series."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Only a call shows what a loader returns, so the cache merely serves the processe
 read again only if its files have changed.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from functools import partial

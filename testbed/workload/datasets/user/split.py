@@ -1,7 +1,5 @@
 """The testbed's own split into training and test samples, which is the same for every seed."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Tests of the bottleneck on simulated runs that are built to have one cause."""
 
-from __future__ import annotations
-
 import pytest
 
 from testbed.analysis.bottleneck.time_sampling import RunSampler

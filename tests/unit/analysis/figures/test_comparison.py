@@ -1,7 +1,5 @@
 """Tests for the main comparison figure and its caption."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from dataclasses import replace

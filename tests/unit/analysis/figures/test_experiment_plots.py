@@ -1,7 +1,5 @@
 """Tests for the figures that compare several algorithms."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

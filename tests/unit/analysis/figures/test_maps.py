@@ -1,7 +1,5 @@
 """Tests for the geometry of network maps, and for figures of runs with many workers."""
 
-from __future__ import annotations
-
 from itertools import combinations, pairwise
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests of the mechanism figures, on synthetic runs whose idle times and probabilities are known."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any

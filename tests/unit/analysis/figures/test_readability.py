@@ -1,7 +1,5 @@
 """Tests that the symbols, labels and axes of figures agree with the numbers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

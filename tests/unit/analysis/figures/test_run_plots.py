@@ -1,7 +1,5 @@
 """Tests for the figures that show a single run."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

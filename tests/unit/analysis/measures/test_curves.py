@@ -1,7 +1,5 @@
 """Tests for score curves, time to target and aggregation over seeds."""
 
-from __future__ import annotations
-
 import numpy as np
 import pandas as pd
 import pytest

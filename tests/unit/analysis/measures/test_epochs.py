@@ -1,7 +1,5 @@
 """Tests for time per epoch and its presentation."""
 
-from __future__ import annotations
-
 import io
 from pathlib import Path
 

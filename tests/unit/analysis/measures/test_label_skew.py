@@ -1,7 +1,5 @@
 """Tests for measured and expected label skew."""
 
-from __future__ import annotations
-
 import numpy as np
 import pandas as pd
 import pytest

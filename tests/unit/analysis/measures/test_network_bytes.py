@@ -1,7 +1,5 @@
 """Tests for the accounting of inter-host traffic."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Scores, times, bounds and axes of drawn evaluations equal those of plain loops."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from functools import cache

@@ -1,7 +1,5 @@
 """Tests for re-evaluating finished runs with `testbed report --target`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

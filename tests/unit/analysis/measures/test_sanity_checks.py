@@ -1,7 +1,5 @@
 """Tests for warnings about undelivered and unevaluated models."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for summary statistics, using synthetic runs with known values."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What `Summary` decides besides the verdict, for each value of the settings on which that depends."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from itertools import product

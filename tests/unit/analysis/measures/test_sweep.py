@@ -1,7 +1,5 @@
 """Tests for sweep expansion, run time forecasts and sweep summaries."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from itertools import combinations, product

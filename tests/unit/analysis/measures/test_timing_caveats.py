@@ -1,7 +1,5 @@
 """Tests that degraded runs and scaling errors are reported in every output."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests for the HTML report, based on parsing its output."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field, replace
 from html.parser import HTMLParser

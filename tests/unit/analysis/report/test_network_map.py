@@ -1,7 +1,5 @@
 """Tests for the report's network map, where distance encodes RTT and shade encodes utilisation."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pandas as pd

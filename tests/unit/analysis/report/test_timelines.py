@@ -1,7 +1,5 @@
 """Tests for the SVG timelines of the report."""
 
-from __future__ import annotations
-
 import pytest
 
 from testbed.analysis.report.timelines import align_windows, build_timelines

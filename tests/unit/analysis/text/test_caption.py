@@ -1,7 +1,5 @@
 """Tests for captions and axis labels."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for the description of network events."""
 
-from __future__ import annotations
-
 import pytest
 
 from testbed.analysis.text.phrases.settings import state_changes

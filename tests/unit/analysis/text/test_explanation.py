@@ -1,7 +1,5 @@
 """Tests for the explanation of speedups, using synthetic runs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

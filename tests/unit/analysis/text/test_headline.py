@@ -1,7 +1,5 @@
 """Tests for the one-sentence summary of an experiment."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from pathlib import Path

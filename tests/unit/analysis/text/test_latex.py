@@ -1,7 +1,5 @@
 """Tests of the tables and captions in LaTeX."""
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

@@ -1,7 +1,5 @@
 """Tests for the selection of winners, statistical ties and the minimax algorithm."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import astuple, replace
 

@@ -1,7 +1,5 @@
 """Tests for the tables of the page on bandwidth requirements."""
 
-from __future__ import annotations
-
 from docs.generators.link_speed_tables import format_utilisation
 from testbed.analysis.measures.cost.link_speed import BandwidthCurve, BandwidthPoint, RoundStats
 from testbed.analysis.sweep import SweepSummary

@@ -1,7 +1,5 @@
 """Tests of the comparison between TCP and port byte counts."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -137,7 +137,7 @@ def run_nodes(directories, scenario, ranks=(0, 1), streams=1):
             tcp = Tcp("reno", streams=streams)
             return TlsTransport(credentials, {"a": 0, "b": 1}, bytes(32), name, addresses, tcp, *callbacks)
 
-        a, b = map(create, "ab", ranks)
+        a, b = map(create, "ab", ranks, strict=True)
         await b.listen()
         addresses["b"] = b._server.sockets[0].getsockname()
         try:

@@ -1,7 +1,5 @@
 """Tests of repacked and truncated archives, and of image IDs in Docker's containerd store."""
 
-from __future__ import annotations
-
 import json
 import tarfile
 import threading

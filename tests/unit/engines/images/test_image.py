@@ -1,7 +1,5 @@
 """Tests of layer application, caching and confinement to the root filesystem."""
 
-from __future__ import annotations
-
 import fcntl
 import io
 import os

@@ -1,7 +1,5 @@
 """Tests of the layouts that the OCI image specification allows."""
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import json

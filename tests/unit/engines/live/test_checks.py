@@ -1,7 +1,5 @@
 """Tests of the live engine's host checks and suggested fixes."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Sequence
 from dataclasses import replace

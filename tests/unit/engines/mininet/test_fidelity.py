@@ -1,7 +1,5 @@
 """Tests of network fidelity checks and byte accounting."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Properties of the collectives of timing-only runs, for random sizes, placements of ranks and numbers of streams."""
 
-from __future__ import annotations
-
 import math
 import random
 import subprocess

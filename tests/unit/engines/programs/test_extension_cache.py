@@ -1,7 +1,5 @@
 """Tests of the shared directory for compiled operators."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

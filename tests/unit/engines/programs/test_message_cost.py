@@ -1,7 +1,5 @@
 """Messages for programs that cannot be charged a fixed cost per message."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests of program output handling."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from pathlib import Path

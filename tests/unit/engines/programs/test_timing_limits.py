@@ -1,7 +1,5 @@
 """Tests of the cause that a slow timing-only run names."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

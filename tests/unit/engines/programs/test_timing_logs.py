@@ -1,7 +1,5 @@
 """Tests of the step time that follows from the logs of timing-only programs, and of their settings."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

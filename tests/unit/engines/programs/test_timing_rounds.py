@@ -1,7 +1,5 @@
 """Tests of where the timed steps end, of traffic outside `torch.distributed`, and of the warnings about both."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

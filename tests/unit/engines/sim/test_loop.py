@@ -1,7 +1,5 @@
 """Tests of timer ordering, cancellation and clock advancement in the simulation loop."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Tests of a guest's console parsing and working directory, without booting it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

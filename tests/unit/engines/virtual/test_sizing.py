@@ -1,7 +1,5 @@
 """Tests of guest memory sizing and of the rejection of runs that do not fit."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import closing
 from dataclasses import replace

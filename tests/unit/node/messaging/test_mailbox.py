@@ -1,7 +1,5 @@
 """Tests for mailbox ordering, peer loss and cancellation."""
 
-from __future__ import annotations
-
 import asyncio
 
 import numpy as np

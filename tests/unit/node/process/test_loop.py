@@ -1,7 +1,5 @@
 """Tests for the event loop's timers, clock caching and I/O polling."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """Tests for provenance collection, including legacy results."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests that runs with different code or settings are never pooled."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

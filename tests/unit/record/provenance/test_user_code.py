@@ -1,7 +1,5 @@
 """Tests that results of custom code remain valid when a project is moved or cloned."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from dataclasses import replace

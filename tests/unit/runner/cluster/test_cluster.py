@@ -1,7 +1,5 @@
 """Tests for the parts of cluster execution that need no Dask cluster."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Tests that code sees the same files on a worker as on the client."""
 
-from __future__ import annotations
-
 import random
 import shutil
 from dataclasses import asdict, replace

@@ -109,7 +109,7 @@ def is_greeted(address, context):
     try:
         with context.wrap_socket(socket.create_connection(address, timeout=TIMEOUT)) as connection:
             return bool(connection.recv(1))
-    except (ssl.SSLError, ConnectionError):
+    except ssl.SSLError, ConnectionError:
         return False
 
 

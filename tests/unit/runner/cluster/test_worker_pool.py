@@ -1,7 +1,5 @@
 """Tests for the join and probe timeouts of the worker pool."""
 
-from __future__ import annotations
-
 import math
 from types import SimpleNamespace
 

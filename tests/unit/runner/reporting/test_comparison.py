@@ -1,7 +1,5 @@
 """Tests for the baseline of a comparison, and for read-only results."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests of the loading of a results directory."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of the order in which numbered data is given to the workers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

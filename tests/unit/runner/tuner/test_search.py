@@ -1,7 +1,5 @@
 """A hyperparameter search from start to finish, with an algorithm whose time to target is its hyperparameter."""
 
-from __future__ import annotations
-
 import json
 
 import pandas as pd

@@ -1,7 +1,5 @@
 """Tests for learning rate tuning and the evaluation of claims."""
 
-from __future__ import annotations
-
 import json
 import math
 import shutil

@@ -1,7 +1,5 @@
 """Tests for the length and the scores of tuning trials."""
 
-from __future__ import annotations
-
 import math
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Fair searches: a variant's trials against its parent's, and the advice on the searched values."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The widening of the default learning rates, with an algorithm whose time to target follows from its rate."""
 
-from __future__ import annotations
-
 import json
 import shutil
 

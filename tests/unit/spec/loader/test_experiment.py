@@ -1,7 +1,5 @@
 """Tests for experiment parsing, expansion and spec.yaml round trips."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests for experiment diagnostics: one message per error, in line order."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for matrix expansion."""
 
-from __future__ import annotations
-
 import pytest
 
 from testbed.spec.loader.matrix import expand_matrix

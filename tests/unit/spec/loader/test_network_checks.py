@@ -1,7 +1,5 @@
 """Warnings about networks that differ from what their author probably meant."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the `controller` key and the numbering of its network."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

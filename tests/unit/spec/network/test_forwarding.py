@@ -1,7 +1,5 @@
 """Tests for SDN forwarding: parsing, planning and flow tables."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for the keys `mtu`, `connection_bandwidth`, `per_connection` and `processing`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the `nat` key of sites and networks."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

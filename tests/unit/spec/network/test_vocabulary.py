@@ -1,7 +1,5 @@
 """The same keys mean the same on every kind of network."""
 
-from __future__ import annotations
-
 import random
 from itertools import combinations, permutations
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that a hint names the intended key or none, and that common spellings are accepted."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

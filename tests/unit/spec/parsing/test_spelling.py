@@ -1,7 +1,5 @@
 """Tests of values as people write them: case, counts, prices and names of GPUs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import jsonschema

@@ -1,7 +1,5 @@
 """Tests for the `energy` section."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of `compute.device`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for parsing, storing and plotting `workload.partition`."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for device profiles and step time fitting."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

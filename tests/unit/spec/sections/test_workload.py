@@ -1,7 +1,5 @@
 """Tests for the `workload` section and `horizon.target`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

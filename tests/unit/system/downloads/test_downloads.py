@@ -1,7 +1,5 @@
 """Tests of downloads from a loopback server, and of Debian package extraction."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import hashlib

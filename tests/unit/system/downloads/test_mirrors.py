@@ -1,7 +1,5 @@
 """Tests of failover between mirrors, and of the datasets that use it, against a loopback server."""
 
-from __future__ import annotations
-
 import email.utils
 import gzip
 import hashlib

@@ -1,7 +1,5 @@
 """Tests of the differential case generator and its analytic bounds."""
 
-from __future__ import annotations
-
 import pytest
 
 from testbed.tools.calibrate.differential import Case, generate_case

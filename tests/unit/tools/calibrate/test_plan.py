@@ -1,7 +1,5 @@
 """Tests of the selection of calibration runs and probes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

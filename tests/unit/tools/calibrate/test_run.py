@@ -1,7 +1,5 @@
 """Tests for calibration errors, their storage and their applicability."""
 
-from __future__ import annotations
-
 import io
 from dataclasses import replace
 from pathlib import Path

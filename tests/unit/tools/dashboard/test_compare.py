@@ -1,7 +1,5 @@
 """Tests for the Host check and the comparison page of `testbed serve`."""
 
-from __future__ import annotations
-
 import re
 from contextlib import nullcontext
 from dataclasses import replace

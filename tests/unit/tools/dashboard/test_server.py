@@ -1,7 +1,5 @@
 """HTTP tests for `testbed serve`. Browser tests are in `tests/browser`."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

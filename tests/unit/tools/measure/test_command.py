@@ -1,7 +1,5 @@
 """What `testbed network measure` does before it contacts a host."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Network files that are fitted to ideal measurements."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from itertools import permutations

@@ -1,7 +1,5 @@
 """Tests for the step benchmark and generated device profiles."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the candidate selection of `testbed advise`."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from pathlib import Path

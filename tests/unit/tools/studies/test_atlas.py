@@ -1,7 +1,5 @@
 """Tests for finalist selection, the atlas page and `testbed atlas --add`."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from pathlib import Path

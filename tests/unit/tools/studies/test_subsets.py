@@ -1,7 +1,5 @@
 """Search spaces of experiments that run other algorithms than their file lists."""
 
-from __future__ import annotations
-
 import pytest
 
 from testbed.runner.loading import read_document

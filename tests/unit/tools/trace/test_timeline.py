@@ -1,7 +1,5 @@
 """Tests for trace export: conformance to the Trace Event Format and agreement with the recorded tables."""
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Tests that export runs and read them back with each tracker's library."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import struct

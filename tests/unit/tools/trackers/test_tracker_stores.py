@@ -1,7 +1,5 @@
 """Tests for exports into existing or modified tracker stores."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

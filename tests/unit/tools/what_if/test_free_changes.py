@@ -1,7 +1,5 @@
 """`testbed what-if` on a network that TCP's settings limit, after the user has run the experiment."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pandas as pd

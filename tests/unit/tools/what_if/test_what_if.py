@@ -1,7 +1,5 @@
 """`testbed what-if` on an experiment whose speedups follow from its step times."""
 
-from __future__ import annotations
-
 import math
 import shlex
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests for the NumPy LeNet against PyTorch."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

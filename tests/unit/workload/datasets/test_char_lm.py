@@ -1,7 +1,5 @@
 """Tests for character-level text datasets."""
 
-from __future__ import annotations
-
 import hashlib
 from pathlib import Path
 

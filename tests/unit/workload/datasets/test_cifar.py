@@ -1,7 +1,5 @@
 """Tests for the binary and Python CIFAR formats, using small synthetic files."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import os

@@ -1,7 +1,5 @@
 """Tests for the least-squares dataset against NumPy's solver and the closed-form loss."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """Tests for the per-speaker Shakespeare dataset."""
 
-from __future__ import annotations
-
 import hashlib
 import zipfile
 from pathlib import Path

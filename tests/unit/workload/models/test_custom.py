@@ -1,7 +1,5 @@
 """Tests for custom models and model-dataset compatibility checks."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

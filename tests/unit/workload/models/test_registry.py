@@ -1,7 +1,5 @@
 """Tests for the built-in models: published sizes and FLOPs, determinism, causality and gradients."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Tests for the partition that divides each class among the workers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

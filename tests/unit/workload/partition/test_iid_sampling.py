@@ -1,7 +1,5 @@
 """Tests for IID partitioning, batch sampling and RNG streams."""
 
-from __future__ import annotations
-
 import numpy as np
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Tests for non-IID partitions."""
 
-from __future__ import annotations
-
 import hashlib
 
 import numpy as np
@@ -41,18 +39,18 @@ def test_feasible_partition_is_complete_and_nonempty(partition: Partition, worke
     assert len(parts) == workers and min(map(len, parts)) > 0
     assert np.array_equal(np.sort(np.concatenate(parts)), np.arange(len(labels)))
     repeated = split_samples(partition, labels, workers, seed)
-    assert all(map(np.array_equal, parts, repeated))
+    assert all(map(np.array_equal, parts, repeated, strict=True))
 
 
 @pytest.mark.parametrize("partition", ["iid", {"dirichlet": 0.1}, {"shards": 2}, {"classes": 2}, {"quantity": 1.0}])
 def test_partition_depends_on_seed(partition: Partition) -> None:
     first, second = (split_samples(partition, SORTED_LABELS, 8, seed) for seed in (1, 2))
-    assert not all(map(np.array_equal, first, second))
+    assert not all(map(np.array_equal, first, second, strict=True))
 
 
 def test_iid_partition_is_stable_across_versions() -> None:
     parts = split_samples("iid", SORTED_LABELS, 7, 3)
-    assert all(map(np.array_equal, parts, split_iid(SORTED_LABELS, 7, 3)))
+    assert all(map(np.array_equal, parts, split_iid(SORTED_LABELS, 7, 3), strict=True))
     digest = hashlib.sha256(np.concatenate(parts).astype("<i8").tobytes()).hexdigest()
     assert digest[:16] == "91e5fece2dfd1c03"
 

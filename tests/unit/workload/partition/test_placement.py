@@ -1,7 +1,5 @@
 """Tests for placing data on the sites and workers after which it is named."""
 
-from __future__ import annotations
-
 import pytest
 
 from testbed.workload.partition.placement import place_groups

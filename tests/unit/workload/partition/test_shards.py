@@ -1,7 +1,5 @@
 """Tests for partitioning by group and by site."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 from hypothesis import given

@@ -1,7 +1,5 @@
 """Tests of scores that follow from the arguments of cross-entropy, and of the cases in which they must not."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

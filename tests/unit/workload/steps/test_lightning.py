@@ -1,7 +1,5 @@
 """Tests that a module of the real Lightning package is trained with the loss of its own `training_step`."""
 
-from __future__ import annotations
-
 import pytest
 import torch
 from torch.nn import functional

@@ -1,7 +1,5 @@
 """An import hook that makes `ryu` another name of os-ken, and supplies the parts that os-ken lacks."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from importlib import import_module

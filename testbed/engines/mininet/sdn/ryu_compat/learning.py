@@ -1,7 +1,5 @@
 """The learning and forwarding rules of a transparent bridge (IEEE 802.1D), for any version of OpenFlow."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from testbed.engines.mininet.sdn.openflow import Application

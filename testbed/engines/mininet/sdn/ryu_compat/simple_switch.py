@@ -1,7 +1,5 @@
 """An OpenFlow 1.0 learning switch with the names that subclasses of `ryu.app.simple_switch` use or override."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from os_ken.ofproto import ofproto_v1_0

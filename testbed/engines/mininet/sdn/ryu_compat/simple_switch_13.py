@@ -1,7 +1,5 @@
 """An OpenFlow 1.3 learning switch with the names that subclasses of `ryu.app.simple_switch_13` use or override."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from testbed.engines.mininet.sdn.openflow import CONFIG_DISPATCHER, MAIN_DISPATCHER, ofp_event, ofproto_v1_3, set_ev_cls

@@ -5,8 +5,6 @@ stops link discovery and the spanning tree library. A thread also starts before 
 finished. Here, `kill` and `Timeout` take effect when a task sleeps or waits for an event or another task.
 """
 
-from __future__ import annotations
-
 import _thread
 import math
 import sys

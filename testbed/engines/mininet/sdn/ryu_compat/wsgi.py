@@ -1,7 +1,5 @@
 """The names in `ryu.app.wsgi`. Applications can register their request handlers, but no request ever arrives."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -3,8 +3,6 @@
 Windows are small on lossy paths, so the model reproduces Linux's rounding and the state it retains while idle.
 """
 
-from __future__ import annotations
-
 import math
 
 CUBIC_C = 0.4

@@ -1,7 +1,5 @@
 """State of a simulated unidirectional TCP connection."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from typing import Protocol

@@ -4,8 +4,6 @@ A round carries one window of data and lasts from its first byte until that byte
 each round until it exceeds the capacity of the path and its queue. The caller supplies all times.
 """
 
-from __future__ import annotations
-
 import math
 
 from testbed.engines.sim.flow.tcp.congestion_avoidance import CUBIC_ALPHA, CUBIC_C, DECREASE_FACTOR, CongestionAvoidance

@@ -1,7 +1,5 @@
 """In-order delivery of in-flight messages, including across link changes."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import deque

@@ -1,7 +1,5 @@
 """Model of random segment loss and recovery time. Deterministic given the RNG."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 

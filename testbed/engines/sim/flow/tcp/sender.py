@@ -3,8 +3,6 @@
 Callbacks are used instead of tasks, because a run with 1,000 nodes has millions of rounds.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The header of a table of training data, whose cells may be any text, and the columns below it."""
 
-from __future__ import annotations
-
 import io
 import re
 from collections.abc import Iterator, Sequence

@@ -3,8 +3,6 @@
 Title rows above the header and a final row of totals are skipped.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import unicodedata

@@ -1,7 +1,5 @@
 """Datasets in tables with a label column. Values are unchanged unless an option says otherwise."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace

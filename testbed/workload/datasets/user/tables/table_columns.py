@@ -1,7 +1,5 @@
 """The columns that a table's files have in common, as numbers and names."""
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from dataclasses import dataclass, replace

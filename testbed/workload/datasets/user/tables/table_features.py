@@ -1,7 +1,5 @@
 """Encoding of a table's columns as features and classes."""
 
-from __future__ import annotations
-
 import resource
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The files of a table, and what their names say about their roles: training data, test data or labels."""
 
-from __future__ import annotations
-
 import glob
 import os
 import re

@@ -1,7 +1,5 @@
 """Collection of all problems in a table's cells, so that one message can give the options that resolve them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

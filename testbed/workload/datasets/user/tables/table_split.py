@@ -1,7 +1,5 @@
 """The choice of a table's test rows, if it has no test files."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

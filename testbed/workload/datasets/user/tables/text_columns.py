@@ -1,7 +1,5 @@
 """A column of text and a column of labels, read from a table exactly as they were written."""
 
-from __future__ import annotations
-
 import csv
 import io
 import re

@@ -1,7 +1,5 @@
 """Tests for the size, fonts and layout of publication figures."""
 
-from __future__ import annotations
-
 import math
 from functools import partial
 from itertools import combinations

@@ -1,7 +1,5 @@
 """Tests for energy to target, using runs with known durations and byte counts."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from pathlib import Path

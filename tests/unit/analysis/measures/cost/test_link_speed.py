@@ -1,7 +1,5 @@
 """Tests for required-bandwidth estimates: interpolation, the ideal link and an end-to-end sweep."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for recovery times, lost work, update shares and the treatment of downtime by other measures."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Tests for the detection of stalled runs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pandas as pd

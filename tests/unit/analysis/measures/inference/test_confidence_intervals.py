@@ -1,7 +1,5 @@
 """Coverage of the confidence intervals, measured on seeded synthetic experiments with a known speedup."""
 
-from __future__ import annotations
-
 import math
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Intervals agree with SciPy for every number of seeds, and do not depend on the order or the unit of their inputs."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from itertools import product

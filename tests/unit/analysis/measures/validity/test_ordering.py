@@ -1,7 +1,5 @@
 """Tests of the caveats about the order of links and hosts, and about what nodes are told."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

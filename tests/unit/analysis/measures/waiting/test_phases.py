@@ -1,7 +1,5 @@
 """Tests for the breakdown of worker time into phases."""
 
-from __future__ import annotations
-
 import pandas as pd
 import pytest
 from hypothesis import given

@@ -1,7 +1,5 @@
 """Tests for straggler attribution, using synthetic records with instantaneous messages."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests of the fluid model against the definition of max-min fairness."""
 
-from __future__ import annotations
-
 import math
 from random import Random
 

@@ -1,7 +1,5 @@
 """Tests of the kernel build, using a stub source tree."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

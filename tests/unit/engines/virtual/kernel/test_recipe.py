@@ -1,7 +1,5 @@
 """Tests of the kernel cache key and of the discovery of build inputs."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests of Mininet scripts whose main block runs against the recording stand-in, and of their results."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests of networks that are read from Mininet topologies."""
 
-from __future__ import annotations
-
 import math
 from pathlib import Path
 from textwrap import dedent, indent

@@ -1,7 +1,5 @@
 """Tests of the columns beside a table's measurements: units apply, and the others have no effect."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for CSV and Mahimahi bandwidth traces."""
 
-from __future__ import annotations
-
 from itertools import accumulate, pairwise
 from pathlib import Path
 

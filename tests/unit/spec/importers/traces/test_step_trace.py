@@ -1,7 +1,5 @@
 """Tests for the step time trace importer."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from tempfile import TemporaryDirectory
 

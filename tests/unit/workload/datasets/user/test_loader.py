@@ -1,7 +1,5 @@
 """Tests for the caching and validation of custom datasets."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A command trains on what the loader returns now, and calls it once."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A corrected sample of a lazy dataset repeats its runs, and nothing else does."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A table as people save it gives the clean table's result, or a message that names the cause."""
 
-from __future__ import annotations
-
 import json
 import re
 import resource

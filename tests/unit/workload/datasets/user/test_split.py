@@ -1,7 +1,5 @@
 """The testbed's own split does not leak, and leaves ordinary data alone."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Tests of the congestion window against RFC 6928, RFC 2861, RFC 9438 and Linux's HyStart. Sizes are in segments."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of random loss, recovery time and window reduction (RFC 9438, RFC 5681, RFC 8985)."""
 
-from __future__ import annotations
-
 import math
 from itertools import pairwise
 
