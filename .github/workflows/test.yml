@@ -31,6 +31,10 @@ jobs:
         with:
           persist-credentials: false
 
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+
       # Ubuntu denies them to ordinary users. Chromium's sandbox and several tests need them.
       - name: Allow user namespaces
         run: sudo sysctl --ignore --write kernel.apparmor_restrict_unprivileged_userns=0

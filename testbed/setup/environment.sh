@@ -2,7 +2,7 @@
 # Creates the virtual environment from pyproject.toml, pinned by constraints.txt so that upstream releases cannot
 # break it. The environment is updated when either file or TORCH changes, and recreated for another PYTHON.
 #
-#   PYTHON          interpreter, 3.11 or later (default: that of the existing environment; see python.sh)
+#   PYTHON          interpreter, 3.15 or later (default: that of the existing environment; see python.sh)
 #   TORCH           pip requirement or wheel path for PyTorch. The CPU build (0.2 GB) is preferred, because the
 #                   default build pulls in 3 GB of CUDA libraries.
 #   TORCH_BUILD     cuda to install the default build instead. An installed CUDA build is never replaced by a CPU build.
@@ -50,9 +50,8 @@ prepare_venv() {
     if is_reusable; then
         install_pip "$VENV" || report_missing_venv
     else
-        [ -n "${PYTHON:-}" ] || [ ! -e "$SYSTEM_PYTHON" ] || (probe_python "$SYSTEM_PYTHON" || log_info "$problem")
         log_info "creating $VENV with Python $version ($python)"
-        [ "$rank" -ne 3 ] || log_info "the pinned packages may need the standard CPython 3.$OLDEST_MINOR to 3.$NEWEST_MINOR"
+        [ "$rank" -ne 3 ] || log_info "the pinned packages may need the standard CPython $PINNED_VERSION"
         create_venv "$VENV"
     fi
     printf '%s\n' "$base" >"$BASE"

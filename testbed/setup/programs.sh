@@ -8,7 +8,7 @@ step=programs
 . testbed/setup/steps.sh
 . testbed/setup/python.sh
 
-FLOWER='flwr>=1.30,<2'
+FLOWER='flwr>=1.42,<2'
 STAMP=.venv/flower/wan-testbed.key
 
 lock_directory .
@@ -31,7 +31,7 @@ install_packages() {
 choose_python
 log_info "installing mpi4py and $FLOWER"
 install_pip .venv || report_missing_venv
-install_packages .venv 'mpi4py>=4'
+install_packages .venv 'mpi4py>=4.1'
 create_venv .venv/flower
 install_packages .venv/flower "$FLOWER" scikit-learn
 printf '%s\n' "$FLOWER" >"$STAMP"

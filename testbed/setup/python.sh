@@ -2,10 +2,9 @@
 # shellcheck shell=sh
 
 VENV=${TESTBED_VENV:-.venv}
-# The minor versions that constraints.txt supports, and the one to install if none is present.
-OLDEST_MINOR=15
-NEWEST_MINOR=15
-INSTALLED_VERSION=3.15
+# The version that constraints.txt pins packages for, as in .python-version.
+MINOR=15
+PINNED_VERSION=3.$MINOR
 SYSTEM_PYTHON=/usr/bin/python3
 DATA_HOME=${XDG_DATA_HOME:-${HOME:-}/.local/share}
 CONDA_PYTHON_DIR=$DATA_HOME/wan-testbed/python
@@ -25,7 +24,7 @@ except ImportError:
     print("without-ensurepip")'
 
 # probe_python COMMAND: describe an interpreter, and fail if it cannot be used. Sets these variables:
-#   version     such as 3.11.0rc1
+#   version     such as 3.15.0rc1
 #   executable  its path; for a virtual environment, that of the base interpreter
 #   identity    that path without symbolic links
 #   rank        1 if it is supported, 2 if it also lacks ensurepip, 3 if the pinned packages may not support it
@@ -44,8 +43,8 @@ END
         [23].[0-9]*.[0-9]*) ;;
         *) problem="no Python at '$1'"; return 1 ;;
     esac
-    if [ "${version%%.*}" -lt 3 ] || [ "$minor" -lt "$OLDEST_MINOR" ]; then
-        problem="'$1' is Python $version, but 3.$OLDEST_MINOR or later is required"
+    if [ "${version%%.*}" -lt 3 ] || [ "$minor" -lt "$MINOR" ]; then
+        problem="'$1' is Python $version, but $PINNED_VERSION or later is required"
         return 1
     fi
     case $version in
@@ -56,7 +55,7 @@ END
         *without-ensurepip) rank=2 ;;
         *) rank=1 ;;
     esac
-    [ "$minor" -le "$NEWEST_MINOR" ] || rank=3
+    [ "$minor" -le "$MINOR" ] || rank=3
 }
 
 # Print the path of uv, if it is installed. Its installer's directory may not be on PATH yet.
@@ -68,24 +67,14 @@ find_uv() {
 # it does not depend on the shell's active environment.
 list_candidates() (
     echo "$SYSTEM_PYTHON"
-    minors=
-    minor=$OLDEST_MINOR
-    while [ "$minor" -le "$NEWEST_MINOR" ]; do
-        minors="$minor:$minors"
-        minor=$((minor + 1))
-    done
     IFS=:
     for directory in $PATH; do echo "$directory/python3"; done
-    for minor in $minors; do
-        for directory in $PATH; do echo "$directory/python3.$minor"; done
-    done
+    for directory in $PATH; do echo "$directory/python$PINNED_VERSION"; done
     [ -z "${CONDA_PREFIX:-}" ] || echo "$CONDA_PREFIX/bin/python3"
     [ -z "${CONDA_EXE:-}" ] || echo "${CONDA_EXE%/*}/python3"
     uv_directory=${UV_PYTHON_INSTALL_DIR:-$DATA_HOME/uv/python}
-    for minor in $minors; do
-        printf '%s\n' "${PYENV_ROOT:-${HOME:-}/.pyenv}/versions/3.$minor"*/bin/python3
-        printf '%s\n' "$uv_directory/cpython-3.$minor"*/bin/python3
-    done
+    printf '%s\n' "${PYENV_ROOT:-${HOME:-}/.pyenv}/versions/$PINNED_VERSION"*/bin/python3
+    printf '%s\n' "$uv_directory/cpython-$PINNED_VERSION"*/bin/python3
     [ ! -e "$CONDA_PYTHON_DIR/wan-testbed.complete" ] || echo "$CONDA_PYTHON_DIR/bin/python3"
 )
 
@@ -93,7 +82,6 @@ list_candidates() (
 find_installed_python() {
     best=
     best_rank=4
-    ! probe_python "$SYSTEM_PYTHON" || [ "$rank" -ne 1 ] || { best=$executable; return 0; }
     while read -r candidate; do
         if [ -x "$candidate" ] && probe_python "$candidate" && [ "$rank" -lt "$best_rank" ]; then
             best=$executable
@@ -106,35 +94,16 @@ END
     [ "$best_rank" -le 2 ]
 }
 
-# Print the distribution and its major version, such as "ubuntu 22", or else the name of the operating system.
-describe_system() (
-    if [ "$(uname -s)" = Linux ] && [ -r /etc/os-release ]; then
-        VERSION_ID=
-        # shellcheck disable=SC1091
-        . /etc/os-release
-        echo "${ID:-linux} ${VERSION_ID%%.*}"
-    else
-        uname -s
-    fi
-)
-
-has_recent_apt_python() {
-    case $(describe_system) in
-        "debian 1"[2-9] | "ubuntu 2"[3-9]) return 0 ;;
-        *) return 1 ;;
-    esac
-}
-
 install_with_uv() {
-    log_info "installing Python $INSTALLED_VERSION with $1"
-    run_logged env UV_PYTHON_INSTALL_BIN=0 "$1" python install "$INSTALLED_VERSION"
+    log_info "installing Python $PINNED_VERSION with $1"
+    run_logged env UV_PYTHON_INSTALL_BIN=0 "$1" python install "$PINNED_VERSION"
 }
 
 install_with_conda() {
-    log_info "installing Python $INSTALLED_VERSION from conda-forge in $CONDA_PYTHON_DIR with $1"
+    log_info "installing Python $PINNED_VERSION from conda-forge in $CONDA_PYTHON_DIR with $1"
     rm -rf "$CONDA_PYTHON_DIR"
     run_logged "$1" create --yes --quiet --prefix "$CONDA_PYTHON_DIR" --override-channels --channel conda-forge \
-        "python=$INSTALLED_VERSION" && : >"$CONDA_PYTHON_DIR/wan-testbed.complete"
+        "python=$PINNED_VERSION" && : >"$CONDA_PYTHON_DIR/wan-testbed.complete"
 }
 
 # try_installer FUNCTION PROGRAM: install Python with a program, unless it is missing or has already failed.
@@ -152,9 +121,6 @@ try_installer() {
 # Install an interpreter with the first tool that succeeds. The subshell holds the lock, because all checkouts share the
 # installation. conda and mamba are often shell functions, whose programs are named by variables.
 install_python() (
-    if [ ! -e "$SYSTEM_PYTHON" ] && has_recent_apt_python; then
-        testbed/setup/packages.sh --optional environment
-    fi
     tried=
     if mkdir -p "${CONDA_PYTHON_DIR%/*}" 2>/dev/null; then
         lock_directory "${CONDA_PYTHON_DIR%/*}"
@@ -166,26 +132,11 @@ install_python() (
     done
 )
 
-# Print a command that installs a suitable Python from the system's packages, if they have one. The python3.11 of
-# Ubuntu 22.04 is a pre-release, and Debian 11 and Ubuntu 20.04 have nothing newer than 3.9.
-suggest_system_command() {
-    if has_recent_apt_python; then
-        echo "${as_root}apt-get update && ${as_root}apt-get install -y python3 python3-venv"
-        return
-    fi
-    case $(describe_system) in
-        "fedora "* | "rhel "[89] | "rocky "[89] | "almalinux "[89] | "centos 9" | "ol "[89])
-            echo "${as_root}dnf install -y python$INSTALLED_VERSION" ;;
-        "opensuse-leap 15") echo "${as_root}zypper install -y python311" ;;
-        Darwin) ! command -v brew >/dev/null || echo "brew install python@$INSTALLED_VERSION" ;;
-    esac
-}
-
 # Print a command that installs a suitable Python through uv. It needs neither pip nor, given curl or wget, root.
 suggest_uv_command() {
     installer=https://astral.sh/uv/install.sh
     if uv=$(find_uv); then
-        echo "$uv python install $INSTALLED_VERSION"
+        echo "$uv python install $PINNED_VERSION"
         return
     fi
     download="curl -LsSf $installer"
@@ -196,19 +147,15 @@ suggest_uv_command() {
     elif command -v apt-get >/dev/null; then
         download="${as_root}apt-get update && ${as_root}apt-get install -y curl ca-certificates && $download"
     fi
-    echo "$download | sh && ~/.local/bin/uv python install $INSTALLED_VERSION"
+    echo "$download | sh && ~/.local/bin/uv python install $PINNED_VERSION"
 }
 
-# refuse_python PROBLEM NEXT_STEP: explain how to get a suitable Python on this system, and exit with 2.
+# refuse_python PROBLEM NEXT_STEP: explain how to get a suitable Python, and exit with 2.
 refuse_python() {
     as_root="sudo "
     [ "$(id -u)" -ne 0 ] || as_root=
-    system_command=$(suggest_system_command)
-    other="To use another interpreter: make setup PYTHON=/path/to/python"
-    if [ -n "$system_command" ]; then
-        fail 2 "$1" "Install Python with" "    $system_command" "or with uv:" "    $(suggest_uv_command)" "$2" "$other"
-    fi
-    fail 2 "$1" "Install Python with uv:" "    $(suggest_uv_command)" "$2" "$other"
+    fail 2 "$1" "Install Python with uv:" "    $(suggest_uv_command)" "$2" \
+        "To use another interpreter: make setup PYTHON=/path/to/python"
 }
 
 # Set python to the base interpreter for the environment, and describe it as probe_python does. It is PYTHON, that of

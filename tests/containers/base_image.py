@@ -8,8 +8,9 @@ from pathlib import Path
 
 from testbed.paths import get_cache_dir
 from tests.containers.daemon import Daemon
+from tests.support.interpreter import IS_SELF_CONTAINED, copy_interpreter
 
-NAME = "debian:bookworm-slim"
+NAME = "python:3.15-slim-bookworm"
 SUITE = "bookworm"
 CERTIFICATES = Path("/etc/ssl/certs/ca-certificates.crt")
 EXCLUDED_PATHS = ("/usr/share/doc/*", "/usr/share/man/*", "/usr/share/locale/*")
@@ -26,16 +27,18 @@ def ensure_base_image(daemon: Daemon) -> None:
     pulled = daemon.docker("pull", "--quiet", NAME, timeout=300)
     if pulled.returncode == 0:
         return
-    if os.getuid() != 0 or shutil.which("mmdebstrap") is None:
-        raise BaseImageError(f"{pulled.stderr.strip()}, and building {NAME} requires root and mmdebstrap")
+    if os.getuid() != 0 or shutil.which("mmdebstrap") is None or not IS_SELF_CONTAINED:
+        requirements = "root, mmdebstrap and a Python from uv, conda or pyenv"
+        raise BaseImageError(f"{pulled.stderr.strip()}, and building {NAME} requires {requirements}")
     with tempfile.TemporaryDirectory(prefix="wan-testbed-base-") as folder:
         _bootstrap(daemon, Path(folder))
 
 
 def _bootstrap(daemon: Daemon, folder: Path) -> None:
-    """Bootstrap the image from distribution packages."""
+    """Bootstrap the image from distribution packages and the running Python."""
     archive, overlay = folder / "base.tar", folder / "own"
     _copy_host_files(overlay)
+    copy_interpreter(overlay)
     command = [
         "mmdebstrap", "--quiet", "--variant=minbase", "--include=ca-certificates", "--dpkgopt=force-unsafe-io",
         *(f"--dpkgopt=path-exclude={path}" for path in EXCLUDED_PATHS),

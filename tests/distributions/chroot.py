@@ -6,10 +6,23 @@ import subprocess
 from pathlib import Path
 
 from testbed.system.downloads.debian import list_configured_suites
+from tests.support.interpreter import copy_interpreter
 
 UID = 1000
 HOME = "/home/user"
-PACKAGES = ("base-files", "ca-certificates", "coreutils", "libc-bin", "libstdc++6", "python3-venv")
+PACKAGES = (
+    "base-files",
+    "ca-certificates",
+    "coreutils",
+    "libc-bin",
+    "libstdc++6",
+    "libbz2-1.0",
+    "libffi8",
+    "liblzma5",
+    "libsqlite3-0",
+    "libssl3t64",
+    "zlib1g",
+)
 HOST_FILES = ("/etc/hosts", "/etc/resolv.conf", "/etc/ssl/certs/ca-certificates.crt")
 # The mounts exist only in the command's mount namespace, so the directory can always be deleted safely.
 ENTER = f"""
@@ -23,7 +36,7 @@ exec chroot --userspec={UID}:{UID} "$root" /usr/bin/env --chdir={HOME} "$@"
 
 
 class Chroot:
-    """A Debian release with Python and no compiler."""
+    """A Debian release with the running Python and no compiler."""
 
     def __init__(self, root: Path) -> None:
         self.root, self.home = root, root / HOME.lstrip("/")
@@ -31,15 +44,13 @@ class Chroot:
     def bootstrap(self, release: str, *packages: str) -> None:
         """Unpack the system from the host's mirror and create the user.
 
-        The packages' installation scripts would take most of the time, and Python needs only two of their steps.
+        The packages' installation scripts would take most of the time, and Python needs only one of their steps.
         """
         mirror = next(uri for uri, suite in list_configured_suites() if "-" not in suite)
         include = ",".join((*PACKAGES, *packages))
         _check_output(["mmdebstrap", "--variant=extract", f"--include={include}", release, str(self.root), mirror])
-        (stdlib,) = self.root.glob("usr/lib/python3.*")
-        enter = ["chroot", str(self.root)]
-        _check_output([*enter, "/usr/sbin/ldconfig"])
-        _check_output([*enter, "/usr/bin/python3", "-m", "compileall", "-q", f"/usr/lib/{stdlib.name}"])
+        _check_output(["chroot", str(self.root), "/usr/sbin/ldconfig"])
+        copy_interpreter(self.root)
         for path in HOST_FILES:
             shutil.copyfile(path, self.root / path.lstrip("/"))
         (self.root / "etc/passwd").write_text(f"root:x:0:0::/root:\nuser:x:{UID}:{UID}::{HOME}:\n")
@@ -48,10 +59,10 @@ class Chroot:
         os.chown(self.home, UID, UID)
 
     def remove_programs(self) -> None:
-        """Delete every program except Python and env."""
+        """Delete every program of the distribution except env."""
         for directory in ("usr/bin", "usr/sbin"):
             for program in (self.root / directory).iterdir():
-                if not program.name.startswith("python3") and program.name != "env":
+                if program.name != "env":
                     program.unlink()
 
     def run(self, *command: str, **variables: str) -> str:
@@ -59,7 +70,7 @@ class Chroot:
         proxies = {name: value for name, value in os.environ.items() if name.lower().endswith("_proxy")}
         env = {
             "HOME": HOME,
-            "PATH": "/usr/sbin:/usr/bin:/sbin:/bin",
+            "PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
             "PIP_CERT": HOST_FILES[-1],
             **proxies,
             **variables,

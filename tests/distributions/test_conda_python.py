@@ -7,7 +7,7 @@ import subprocess
 import sys
 import sysconfig
 import tempfile
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from importlib import metadata
 from pathlib import Path
@@ -19,7 +19,7 @@ from packaging.requirements import Requirement
 from testbed.engines.virtual.kernel.lookup import find_kernel
 from testbed.paths import get_cache_dir
 from testbed.record.run_dir import RunDir, find_run_dirs
-from testbed.record.tables import TABLES, read_rows
+from testbed.record.tables import read_rows
 
 ROOT = Path(__file__).parents[2]
 CONDA = shutil.which("micromamba") or shutil.which("mamba") or shutil.which("conda")
@@ -65,9 +65,8 @@ def test_scan_finds_each_kind_of_use(tmp_path):
     assert missing == {(2, "socket.A"), (3, "os.b"), (4, "os.c")}
 
 
-@pytest.mark.parametrize("version", ["3.11", "3.12", "3.13", "3.14", "3.15"])
-def test_source_uses_only_defined_names(workdir, version):
-    python = install_python(workdir, version)
+def test_source_uses_only_defined_names(workdir):
+    python = install_python(workdir, sysconfig.get_python_version())
     assert find_missing_names(python, "testbed", "algorithms", "topologies", "experiments") == []
 
 
@@ -85,14 +84,14 @@ def copy_tracked_files(clone: Path) -> None:
             shutil.copy2(ROOT / name, clone / name)
 
 
-def find_dependencies(project: str, excluded: Collection[str] = ()) -> set[str]:
+def find_dependencies(project: str) -> set[str]:
     """Return the distributions that a project requires without its extras, directly or indirectly."""
     found = set()
     pending = [project]
     while pending:
         for requirement in map(Requirement, metadata.requires(pending.pop()) or []):
             applies = requirement.marker is None or requirement.marker.evaluate({"extra": ""})
-            if applies and requirement.name not in {*found, *excluded}:
+            if applies and requirement.name not in found:
                 found.add(requirement.name)
                 pending.append(requirement.name)
     return found
@@ -164,24 +163,3 @@ def test_default_experiment_runs_as_an_ordinary_user(workdir):
         assert environment["kernel"]["path"] == str(home / "linux")
         accuracies = [row["accuracy"] for row in read_rows(RunDir(path).table_path("metrics"))]
         assert max(accuracies) > 0.2  # twice the accuracy of guessing
-
-
-def test_another_python_gives_the_same_tables(workdir, tmp_path):
-    """Locks, `sum` and asyncio changed in Python 3.12. The default needs no PyTorch."""
-    if find_kernel() is None:
-        pytest.skip("the guest kernel is not built: make setup")
-    version = "3.12" if sys.version_info[:2] == (3, 13) else "3.13"
-    run(install_python(workdir, version), "-m", "venv", tmp_path / "venv")
-    python = tmp_path / "venv/bin/python"
-    pins = [f"{name}=={metadata.version(name)}" for name in find_dependencies("wan-testbed", excluded=["torch"])]
-    run(python, "-m", "pip", "install", "--no-deps", "--no-compile", *pins)
-
-    file = tmp_path / "short.yaml"
-    write_short_experiment(file)
-    for name, interpreter in (("this", sys.executable), ("other", python)):
-        run(interpreter, "-m", "testbed", "run", file, "--engine", "virtual", "--results", tmp_path / name, cwd=ROOT)
-    for algorithm in ALGORITHMS:
-        this, other = (RunDir(tmp_path / name / "short" / algorithm / "seed=1") for name in ("this", "other"))
-        assert json.loads((other.path / "env.json").read_text())["python"].startswith(version)
-        for table in TABLES:
-            assert other.table_path(table).read_bytes() == this.table_path(table).read_bytes(), (algorithm, table)

@@ -24,7 +24,6 @@ TIMEOUT = 3600
 """Seconds for the test. PyTorch's default build is a download of several gigabytes."""
 LIST_PYTHONS = """
 . testbed/setup/python.sh
-NEWEST_MINOR=40
 { printf '%s\\n' "$@"; list_candidates; } | while read -r candidate; do
     if [ -x "$candidate" ] && probe_python "$candidate"; then
         case $probe in *unusual* | *without-ensurepip) ;; *) echo "$version $executable" ;; esac

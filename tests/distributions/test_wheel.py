@@ -22,6 +22,7 @@ from testbed.record import load
 from tests.containers.wheels import forward_pip_settings
 from tests.distributions.chroot import Chroot
 from tests.support.cli import run_without_report
+from tests.support.interpreter import IS_SELF_CONTAINED
 
 pytestmark = pytest.mark.timeout(1800)
 
@@ -100,6 +101,8 @@ def debian_13(tmp_path):
         if os.environ.get("CI"):
             pytest.fail("CI must run as root, with mmdebstrap installed")
         pytest.skip("requires root and mmdebstrap")
+    if not IS_SELF_CONTAINED:
+        pytest.skip("requires a Python from uv, conda or pyenv")
     system = Chroot(tmp_path / "root")
     system.bootstrap("trixie")
     yield system

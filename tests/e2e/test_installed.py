@@ -4,13 +4,11 @@ import os
 import shutil
 import subprocess
 import sys
-import tomllib
 from pathlib import Path
 
 import nbformat
 import pytest
 from nbclient import NotebookClient
-from packaging.version import Version
 
 from testbed.engines.virtual.kernel.lookup import find_kernel
 from testbed.record import load
@@ -62,14 +60,6 @@ class Installation:
         packages = next(self.environment.glob("lib/python*/site-packages"))
         # Packages in the new environment take precedence over those added by the .pth file.
         (packages / "libraries.pth").write_text("".join(f"{path}\n" for path in sys.path if "site-packages" in path))
-
-    def install_requirements(self, requirements: Path) -> None:
-        """Install the versions pinned in a requirements file."""
-        python = str(self.environment / "bin" / "python")
-        options = ("--quiet", "--no-deps", "--no-compile")  # most modules are never imported
-        self._check_output(
-            sys.executable, "-m", "pip", "--python", python, "install", *options, "-r", str(requirements)
-        )
 
     def run(self, *command: str) -> str:
         """Run an executable from the environment and return its stdout."""
@@ -161,25 +151,3 @@ def test_python_api_works_in_script_and_notebook(installed: Installation) -> Non
     client.execute()
     (result,) = (output for output in notebook.cells[1]["outputs"] if output["output_type"] == "execute_result")
     assert "data:image/png;base64," in result["data"]["text/html"] and "my_idea" in result["data"]["text/plain"]
-
-
-@pytest.mark.timeout(900)  # installs all dependencies
-@pytest.mark.skipif(sys.version_info >= (3, 12), reason="the minimum versions require Python 3.11")
-def test_minimum_dependency_versions(wheel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("PYTHONWARNINGS", "error::FutureWarning")  # these would appear in the user's output
-    installation = Installation(tmp_path)
-    installation.install(wheel)
-    installation.install_requirements(ROOT / "testbed" / "setup" / "lowest.txt")
-    requirements = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
-    minimums = {
-        name: version for name, version in (requirement.split(">=") for requirement in requirements) if name != "torch"
-    }
-    script = "import sys; from importlib.metadata import version; print(*map(version, sys.argv[1:]))"
-    installed = installation.run("python", "-c", script, *minimums).split()
-    assert [*map(Version, installed)] == [*map(Version, minimums.values())]
-
-    installation.run("testbed", "new", "algorithm", "my_idea")
-    assert "my_idea" in installation.run_without_report("first.yaml", "--engine", "sim")
-    assert "my_idea" in installation.run("testbed", "run", "first.yaml")
-    assert (installation.root / "results" / "first" / "report.html").is_file()
-    assert "fashion-mnist" in installation.run("testbed", "data", "list")

@@ -122,7 +122,7 @@ class Project:
             "python",
             f"""
             case "$*" in
-                *version_info\\[*) echo 3.11.2 ;;
+                *version_info\\[*) echo 3.15.2 ;;
                 *version_info*) exit 0 ;;
                 *"-m venv"*) mkdir -p .venv/bin; cp {machine.bin}/python .venv/bin/python ;;
                 *"pip install"*) echo "$*" >>pip.log; : >.venv/bin/testbed; chmod +x .venv/bin/testbed ;;
@@ -169,8 +169,8 @@ def test_updates_environment_when_dependencies_change(project: Project) -> None:
         with (project.root / file).open("a") as stream:
             stream.write("# changed\n")
         assert "installed" in project.run().stdout
-    assert project.run(TORCH="torch>=2.4").returncode == 0
-    assert project.read_installs() == ["torch>=2.4", "-e .[test]"]
+    assert project.run(TORCH="torch>=2.16").returncode == 0
+    assert project.read_installs() == ["torch>=2.16", "-e .[test]"]
     assert marker.exists()  # updated in place
 
 
@@ -190,10 +190,10 @@ def test_retries_interrupted_install(project: Project) -> None:
 
 
 def test_rejects_old_python(project: Project, machine: FakeMachine) -> None:
-    machine.stub("old", 'case "$*" in *version_info\\[*) echo 3.9.2 ;; *) exit 1 ;; esac')
+    machine.stub("old", 'case "$*" in *version_info\\[*) echo 3.14.8 ;; *) exit 1 ;; esac')
     result = project.run(PYTHON="old")
     assert result.returncode == 2
-    assert "Python 3.9.2, but 3.11 or later is required" in result.stderr
+    assert "Python 3.14.8, but 3.15 or later is required" in result.stderr
     assert "make setup PYTHON=" in result.stderr
 
 
@@ -250,7 +250,7 @@ def test_cuda_build_is_installed_on_request_and_then_kept(project: Project, mach
     machine.stub("python", f'case "$*" in *"pip uninstall"*) echo "$*" >>pip.log; exit 0 ;; esac\n{script}')
     assert project.run(TORCH="torch==2.9.0", TORCH_BUILD="cuda").returncode == 0
     assert "uninstall" in (project.root / "pip.log").read_text()  # a CPU build would satisfy the requirement
-    (library := project.root / ".venv/lib/python3.11/site-packages/torch/lib").mkdir(parents=True)
+    (library := project.root / ".venv/lib/python3.15/site-packages/torch/lib").mkdir(parents=True)
     (library / "libtorch_cuda.so").touch()
     assert "installed" in project.run(TORCH="torch==2.9.0").stdout
     log = (project.root / "pip.log").read_text()

@@ -54,12 +54,10 @@ class Host(FakeMachine):
         shutil.copy(ROOT / "pyproject.toml", self.project)
         for script in self.setup.glob("*.sh"):
             text = script.read_text()
-            for path in ("/usr/bin/python3", "/etc/os-release", "/var/lib/apt", "/usr/sbin/policy-rc.d"):
+            for path in ("/usr/bin/python3", "/var/lib/apt", "/usr/sbin/policy-rc.d"):
                 text = text.replace(path, f"{root}{path}")
             script.write_text(text)
         (root / "var/lib/apt").mkdir(parents=True)
-        (root / "etc").mkdir()
-        (root / "etc/os-release").write_text('ID=ubuntu\nVERSION_ID="22.04"\n')
         (self.bin / "uname").unlink()
         self.stub("uname", "echo Linux")
         self.stub("dpkg-query", ALL_INSTALLED)
@@ -105,33 +103,33 @@ def host(tmp_path: Path) -> Iterator[Host]:
 @pytest.mark.parametrize(
     "location",
     [
-        "bin/python3.12",
-        ".pyenv/versions/3.12.4/bin/python3",
-        ".local/share/uv/python/cpython-3.12.4-linux-x86_64-gnu/bin/python3",
+        "bin/python3.15",
+        ".pyenv/versions/3.15.4/bin/python3",
+        ".local/share/uv/python/cpython-3.15.4-linux-x86_64-gnu/bin/python3",
         "conda/envs/mine/bin/python3",
     ],
 )
 def test_prefers_a_supported_release_that_can_create_environments(host: Host, location: str) -> None:
-    host.add_python("bin/python3.11", "3.11.0rc1")
-    host.add_python("bin/python3.13", "3.13.1", "without-ensurepip")
-    host.add_python("bin/python3.14", "3.14.0", "unusual")
-    host.add_python(location, "3.12.4")
+    host.add_python("usr/bin/python3", "3.15.0rc1")
+    host.add_python(".pyenv/versions/3.15.0/bin/python3", "3.15.0", "without-ensurepip")
+    host.add_python(".pyenv/versions/3.15.0t/bin/python3", "3.15.0", "unusual")
+    host.add_python(location, "3.15.4")
     result = host.set_up(CONDA_PREFIX=str(host.root / "conda/envs/mine"))
     assert result.returncode == 0, result.stderr
-    assert host.read("created") == [".venv 3.12.4"]
-    assert "is Python 3.10.12" in result.stdout and location in result.stdout
+    assert host.read("created") == [".venv 3.15.4"]
+    assert location in result.stdout
 
 
 def test_probe_reports_a_real_interpreter_and_its_release_level(host: Host) -> None:
     script = 'step=x; . ./steps.sh; . ./python.sh; probe_python "$0" && echo "$version $identity" || echo "$problem"'
-    pretend = "import sys; sys.version_info = (3, 11, 0, 'candidate', 1); exec(sys.argv[2])"
+    pretend = "import sys; sys.version_info = (3, 15, 0, 'candidate', 1); exec(sys.argv[2])"
     host.stub("candidate", f'exec {sys.executable} -c "{pretend}" "$@"')
     real, candidate = (
         subprocess.check_output(["sh", "-c", script, python], cwd=host.setup, text=True, timeout=TIMEOUT)
         for python in (sys.executable, host.bin / "candidate")
     )
     assert real.split() == [sys.version.split()[0], os.path.realpath(sys.executable)]
-    assert "Python 3.11.0rc1, a pre-release" in candidate
+    assert "Python 3.15.0rc1, a pre-release" in candidate
 
 
 def test_uses_an_untested_version_only_as_a_last_resort(host: Host) -> None:
@@ -143,50 +141,40 @@ def test_uses_an_untested_version_only_as_a_last_resort(host: Host) -> None:
 
 
 def test_installs_python_with_uv_before_it_is_on_the_path(host: Host) -> None:
-    python, target = host.add_python("download", "3.12.9"), host.root / ".local/share/uv/python/cpython-3.12.9/bin"
+    python, target = host.add_python("download", "3.15.9"), host.root / ".local/share/uv/python/cpython-3.15.9/bin"
     (host.root / ".local/bin").mkdir(parents=True)
     host.stub(
-        "../.local/bin/uv", f'[ "$*" = "python install 3.12" ] && mkdir -p {target} && cp {python} {target}/python3'
+        "../.local/bin/uv", f'[ "$*" = "python install 3.15" ] && mkdir -p {target} && cp {python} {target}/python3'
     )
     assert host.set_up().returncode == 0
-    assert host.read("created") == [".venv 3.12.9"]
+    assert host.read("created") == [".venv 3.15.9"]
 
 
 def test_tries_conda_if_uv_fails_and_installs_python_once(host: Host) -> None:
-    python = host.add_python("download", "3.12.9")
+    python = host.add_python("download", "3.15.9")
     host.stub("uv", "echo no route to host; exit 2")
     host.stub("micromamba", f'mkdir -p "$5/bin"; cp {python} "$5/bin/python3"; exit 1')  # leaves an incomplete prefix
     host.stub("../conda", f'echo "$*" >>conda.log; mkdir -p "$5/bin"; cp {python} "$5/bin/python3"')
     for _ in range(2):
         assert host.set_up(CONDA_EXE=str(host.root / "conda")).returncode == 0
         shutil.rmtree(host.project / ".venv")
-    assert host.read("created") == [".venv 3.12.9"] * 2
+    assert host.read("created") == [".venv 3.15.9"] * 2
     (arguments,) = host.read("conda.log")
-    assert arguments.endswith("--override-channels --channel conda-forge python=3.12")
+    assert arguments.endswith("--override-channels --channel conda-forge python=3.15")
 
 
 @pytest.mark.parametrize(
-    ("system", "tool", "command"),
+    ("tool", "command"),
     [
-        ("ubuntu 22.04", "curl", "curl -LsSf https://astral.sh/uv/install.sh | sh && ~/.local/bin/uv python install"),
-        ("ubuntu 20.04", "wget", "wget -qO- https://astral.sh/uv/install.sh | sh"),
-        ("debian 11", "none", "sudo apt-get update && sudo apt-get install -y curl ca-certificates && curl"),
-        ("debian 12", "curl", "sudo apt-get update && sudo apt-get install -y python3 python3-venv"),
-        ("rocky 8.10", "curl", "sudo dnf install -y python3.12"),
-        ("centos 7", "curl", "curl"),
-        ("opensuse-leap 15.6", "curl", "sudo zypper install -y python311"),
-        ("Darwin 14", "brew", "brew install python@3.12"),
+        ("curl", "curl -LsSf https://astral.sh/uv/install.sh | sh && ~/.local/bin/uv python install 3.15"),
+        ("wget", "wget -qO- https://astral.sh/uv/install.sh | sh"),
+        ("none", "sudo apt-get update && sudo apt-get install -y curl ca-certificates && curl"),
     ],
 )
-def test_prints_a_command_for_the_system_before_installing_anything(
-    host: Host, system: str, tool: str, command: str
-) -> None:
-    name, version = system.split()
-    (host.root / "etc/os-release").write_text(f'ID="{name}"\nVERSION_ID="{version}"\n')
-    host.stub("uname", "echo Darwin" if name == "Darwin" else "echo Linux")
+def test_prints_a_command_for_the_system_before_installing_anything(host: Host, tool: str, command: str) -> None:
     host.stub(tool, "exit 1")
     host.stub("dpkg-query", WITHOUT_FLEX_AND_BC)
-    host.add_python("bin/python3.11", "3.11.0rc1")
+    host.add_python("bin/python3.15", "3.15.0rc1")
     result = host.run(host.setup / "build.sh", HOME=str(host.root))
     assert (result.returncode, result.stdout) == (2, "")
     assert result.stderr.splitlines()[2].strip().startswith(command)
@@ -194,38 +182,48 @@ def test_prints_a_command_for_the_system_before_installing_anything(
 
 
 def test_refuses_an_explicit_pre_release(host: Host) -> None:
-    host.add_python("bin/python3.11", "3.11.0rc1")
-    host.add_python("bin/python3.12", "3.12.4")
-    result = host.set_up(PYTHON="python3.11")
+    host.add_python("bin/python3.15", "3.15.0rc1")
+    host.add_python("usr/bin/python3", "3.15.4")
+    result = host.set_up(PYTHON="python3.15")
     assert result.returncode == 2
-    assert "3.11.0rc1, a pre-release" in result.stderr and "uv python install" in result.stderr
+    assert "3.15.0rc1, a pre-release" in result.stderr and "uv python install" in result.stderr
 
 
 def test_environment_keeps_its_interpreter_until_another_is_named(host: Host) -> None:
-    system = host.add_python("usr/bin/python3", "3.11.2")
-    host.set_up(PYTHON=str(host.add_python("other/python", "3.13.1")), TESTBED_EXTRAS="test,notebook")
+    system = host.add_python("usr/bin/python3", "3.15.2")
+    host.set_up(PYTHON=str(host.add_python("other/python", "3.15.1")), TESTBED_EXTRAS="test,notebook")
     activated = f"{host.project}/.venv/bin:{host.bin}"
     for variables in ({}, {"PATH": activated}, {"PATH": activated, "PYTHON": "python"}):
         assert "up to date" in host.set_up(**variables).stdout
     host.set_up(PYTHON=str(system))
-    assert host.read("created") == [".venv 3.13.1", ".venv 3.11.2"]
+    assert host.read("created") == [".venv 3.15.1", ".venv 3.15.2"]
     assert host.read("installed")[-1] == ".[test,notebook]"
 
 
 def test_adopts_an_environment_without_pip_and_recreates_a_moved_one(host: Host) -> None:
     (host.project / ".venv/bin").mkdir(parents=True)
-    shutil.copy(host.add_python("other/python", "3.13.1"), host.project / ".venv/bin")
+    shutil.copy(host.add_python("other/python", "3.15.1"), host.project / ".venv/bin")
     assert host.set_up().returncode == 0
     assert host.read("created") == [] and (host.project / ".venv/bin/pip").exists()
     host.project = host.project.rename(host.root / "moved")
     host.setup = host.project / "testbed/setup"
     assert host.run(host.setup / "programs.sh").returncode == 0
     assert host.set_up().returncode == 0
-    assert host.read("created") == [".venv/flower 3.13.1", ".venv 3.13.1"]
+    assert host.read("created") == [".venv/flower 3.15.1", ".venv 3.15.1"]
+
+
+def test_environment_of_an_older_python_is_replaced(host: Host) -> None:
+    (host.project / ".venv/bin").mkdir(parents=True)
+    shutil.copy(host.add_python("usr/bin/python3", "3.11.2"), host.project / ".venv/bin/python")
+    (host.project / ".venv/wan-testbed.key").write_text("key\nnotebook,\n")
+    host.add_python("bin/python3.15", "3.15.1")
+    assert host.set_up().returncode == 0
+    assert host.read("created") == [".venv 3.15.1"]
+    assert host.read("installed")[-1] == ".[test,notebook]"
 
 
 def test_extras_survive_a_failure_and_new_constraints(host: Host) -> None:
-    host.add_python("usr/bin/python3", "3.11.2")
+    host.add_python("usr/bin/python3", "3.15.2")
     host.set_up(TESTBED_EXTRAS="notebook")
     (host.project / "offline").touch()
     assert host.set_up(TESTBED_EXTRAS="misspelt").returncode == 1
@@ -243,9 +241,9 @@ def holder(host: Host, request: pytest.FixtureRequest) -> subprocess.Popen[bytes
         pytest.skip("flock is not installed")
     (host.bin / request.param).unlink(missing_ok=True)
     (host.bin / request.param).symlink_to(program)
-    host.add_python("usr/bin/python3", "3.11.2")
+    host.add_python("usr/bin/python3", "3.15.2")
     (host.project / "hold").touch()
-    python = host.add_python("other/python", "3.13.1")
+    python = host.add_python("other/python", "3.15.1")
     process, _ = host.start("build.sh", "--environment", PYTHON=str(python), TESTBED_EXTRAS="notebook")
     wait_until(lambda: host.read("installed"))
     return process
@@ -257,7 +255,7 @@ def test_second_set_up_waits_and_extends_the_first(host: Host, holder: subproces
     assert len(host.read("installed")) == 1
     (host.project / "hold").unlink()
     assert (holder.wait(TIMEOUT), second.wait(TIMEOUT)) == (0, 0)
-    assert host.read("created") == [".venv 3.13.1"]
+    assert host.read("created") == [".venv 3.15.1"]
     assert host.read("installed")[1::2] == [".[notebook]", ".[test,notebook]"]
 
 
