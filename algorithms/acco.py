@@ -56,7 +56,7 @@ class ACCO(Algorithm[NoHyper]):
         while total[-1] == 0 or not (reduction is None or reduction.done):
             gradient = await node.gradient(model, raw=True)
             total += np.append(gradient.vector, np.array([node.lr, 1], np.float32))
-        node.log("gradients", total[-1])
+        node.log("gradients", float(total[-1]))
         return total
 
     def get_traits(self) -> Traits:

@@ -113,7 +113,8 @@ class FedProx(Algorithm[Hyper]):
             return aggregate([message.vector for message in updates], weights)
         norms = [message.meta["way"] for message in updates]
         deltas = [(message.vector - model) / np.float32(norm) for message, norm in zip(updates, norms, strict=True)]
-        return model + np.float32(np.average(norms, weights=weights)) * aggregate(deltas, weights)
+        effective_steps = float(np.average(norms, weights=weights))
+        return model + effective_steps * aggregate(deltas, weights)
 
     async def worker(self, node: Node) -> None:
         client, rho = FederatedClient(node, self.hyper), np.float32(self.hyper.proximal)

@@ -25,6 +25,15 @@ SETUP_COMMAND = "testbed kernel build"
 """The command that installs the build dependencies and builds the guest kernel. It does not require a checkout."""
 
 
+def path_exists(path: Path) -> bool:
+    """Return whether a path exists. Unlike `Path.exists`, raise `OSError` if that is unknown, as without permission."""
+    try:
+        path.stat()
+    except FileNotFoundError, NotADirectoryError:
+        return False
+    return True
+
+
 def format_command(*arguments: str, program: str = "testbed") -> str:
     """Return a command for the user's shell. If `testbed` was started by its path, the program has that directory.
 

@@ -57,7 +57,7 @@ def consume_file(path: Path) -> Snapshot | Replicas:
     """Read and delete a claimed file."""
     with path.open("rb") as file:
         header = json.loads(file.readline())
-        models = np.fromfile(file, np.float32)
+        models: np.ndarray = np.fromfile(file, np.float32)
     os.unlink(path)
     header["trained"] = None if header["trained"] is None else tuple(header["trained"])
     if "nodes" not in header:

@@ -9,6 +9,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from testbed.network.model import Network, Tcp
+from testbed.paths import path_exists
 from testbed.record.json_file import read_json
 from testbed.record.longer_horizon import extend_horizon
 from testbed.record.provenance.cpu_types import get_cpu_type
@@ -31,7 +32,7 @@ class StoredRun:
         self.state, self.reason, self.degraded = "damaged", "", ""
         try:
             self.state, self.reason, self.degraded = _read_state(self.run_dir)
-            if (spec := path / "spec.yaml").exists():
+            if path_exists(spec := path / "spec.yaml"):
                 self.spec = read_spec_yaml(spec.read_text(), str(spec))
                 if self.spec.engine not in ENGINES:
                     raise ValueError(f"{spec}: unknown engine {self.spec.engine!r}")
@@ -132,7 +133,7 @@ def _read_state(run_dir: RunDir) -> tuple[str, str, str]:
     if not run_dir.path.is_dir():
         return "missing", "no such run", ""
     if run_dir.done:
-        if not run_dir.table_path("metrics").exists():
+        if not path_exists(run_dir.table_path("metrics")):
             return "failed", "marked as done, but metrics.parquet is missing", ""
         if message := run_dir.find_corruption():
             raise ValueError(message)
@@ -144,7 +145,7 @@ def _read_state(run_dir: RunDir) -> tuple[str, str, str]:
 
 def _read_degradation(path: Path) -> str:
     """Return the `degraded` entry of `fidelity.json` as text. It is stored as a string, a list or a boolean."""
-    if not path.exists():
+    if not path_exists(path):
         return ""
     try:
         fidelity = json.loads(path.read_text())
@@ -171,7 +172,7 @@ def read_table(folder: RunDir, name: str) -> pa.Table:
     """
     path, columns = folder.table_path(name), get_schema(name)
     try:
-        if not path.exists():
+        if not path_exists(path):
             return columns.empty_table()
         with pq.ParquetFile(path) as file:
             table = file.read(use_threads=False)

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from testbed.errors import UserError
+from testbed.paths import path_exists
 from testbed.spec.serialisation import serialise
 from testbed.system.atomic_write import write_atomically
 
@@ -44,7 +45,7 @@ def read_optional[T](path: Path, parse: Callable[[Any], T], default: T, fix: str
     Raises:
         UserError: If the file is corrupt or incompatible.
     """
-    if not path.exists():
+    if not path_exists(path):
         return default
     try:
         return parse(json.loads(path.read_text(encoding="utf-8")))

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from pathlib import Path
 
+from testbed.paths import path_exists
 from testbed.record.longer_horizon import extend_horizon
 from testbed.record.provenance.environment import get_parser_revision
 from testbed.record.provenance.inert_settings import adopt_inert_settings
@@ -125,5 +126,5 @@ class StoredSpec:
 
     def _load(self, run: RunSpec) -> RunSpec:
         """Return the stored spec, or `run` itself if the file is missing or its fingerprint matches."""
-        text = self.path.read_text() if self.path.exists() else ""
+        text = self.path.read_text() if path_exists(self.path) else ""
         return run if not text or self.fingerprint == hash_spec(text, run) else _parse_spec(text)

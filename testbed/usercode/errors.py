@@ -55,7 +55,7 @@ def _suggest_fix(error: BaseException, message: str) -> str:
         return 'add "await" before the call'
     if "'Message'" in message or "'Gradient'" in message:
         return 'use its ".vector"'
-    if "can't be used in 'await' expression" in message:
+    if "object can't be awaited" in message:
         return 'remove the "await"'
     if isinstance(error, AttributeError) and error.name in ("copy", "dtype", "nbytes", "shape"):
         return "use a NumPy array"

@@ -166,7 +166,7 @@ def _map_arrays_read_only() -> None:
             mode = "r"
         return create(cls, filename, dtype, mode, *args, **options)
 
-    np.memmap.__new__ = map_array  # type: ignore[assignment]
+    np.memmap.__new__ = map_array  # type: ignore[method-assign]
 
 
 def _watch_import(name: str, file: Path) -> None:

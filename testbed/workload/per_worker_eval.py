@@ -170,7 +170,7 @@ class Strata:
     def compute_scores(self, sums: ScoreSums, has_accuracy: bool | None = None) -> Scores:
         """Compute the scores from the sums over the test set or a subsample. By default, classes have an accuracy."""
         counts = np.bincount(self._select_ids(sums.rows), minlength=len(self._sizes))
-        sizes, weights, total_loss = counts.astype(np.float64), self._weights, sums.losses.sum()
+        sizes, weights, total_loss = counts.astype(np.float64), self._weights, float(sums.losses.sum())
         if sums.weights is not None:
             sizes, total_loss = sums.weights, sums.total_loss
         if ((sizes == 0) & (self._sizes > 0)).any():  # a stratum was not sampled, or all its targets are ignored

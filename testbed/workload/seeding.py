@@ -85,7 +85,8 @@ def list_changed_rngs(seed: int) -> tuple[str, ...]:
     changed = []
     if random.getstate() != random.Random(seed).getstate():
         changed.append("random")
-    if not all(map(np.array_equal, np.random.get_state(), np.random.RandomState(seed).get_state(), strict=True)):
+    states: tuple[Any, Any] = np.random.get_state(), np.random.RandomState(seed).get_state()
+    if not all(map(np.array_equal, *states, strict=True)):
         changed.append("numpy")
     if torch := sys.modules.get("torch"):
         unused = torch.Generator().manual_seed(torch.initial_seed())

@@ -53,7 +53,7 @@ def select_training_sample(data: Dataset, parts: Sequence[Indices], weighting: s
 def _find_quota(sizes: Indices, total: int) -> int:
     """Return the smallest limit per part with which the parts supply `total` samples, or else all that they have."""
     quota = -(-total // len(sizes))
-    while np.minimum(sizes, quota).sum() < min(total, sizes.sum()):
+    while np.minimum(sizes, quota).sum() < min(total, int(sizes.sum())):
         quota += 1
     return quota
 

@@ -41,7 +41,8 @@ def select_validation(workload: Workload, data: Dataset, seed: int) -> Indices:
     if count > len(eligible):
         raise ValueError("too few samples per class or group for a validation split")
     positions = (np.arange(count) + rng.random()) * (len(eligible) / count)
-    return np.sort(eligible[positions.astype(np.int64)])
+    selected = np.asarray(eligible[positions.astype(np.int64)], np.int64)
+    return np.sort(selected)
 
 
 def _select_units(units: Array, strata: Array, count: int, rng: np.random.Generator) -> Indices:

@@ -82,7 +82,7 @@ def host(tmp_path: Path) -> Iterator[Host]:
     host = Host(tmp_path)
     host.stub("uname", 'if [ "$1" = -s ]; then echo Linux; else echo Linux x86_64; fi')
     host.stub("nice", 'shift 2; exec "$@"')
-    python = host.add_python("usr/bin/python3", "3.11.2")
+    python = host.add_python("usr/bin/python3", "3.15.1")
     cases = f"""case "$*" in
     "-I "*) exec {sys.executable} "$@" ;;
     *--ready) [ -e built ] ;;

@@ -15,6 +15,7 @@ from testbed.engines.hosts.launch import GUIDE, TLS_VARIABLE, Launch
 from testbed.engines.hosts.link import HANDSHAKE_TIMEOUT, TLS_REQUIRED, TlsError
 from testbed.errors import UserError
 from testbed.listing import join_truncated
+from testbed.paths import path_exists
 
 Connection = ssl.SSLSocket | ssl.SSLObject
 
@@ -46,7 +47,7 @@ class Credentials:
         self._name = f"rank{rank}"
         names = [*(f"{peer}.crt" for peer in range(world_size)), f"{rank}.key"]
         try:
-            missing = [name for name in names if not (directory / name).is_file()]
+            missing = [name for name in names if not path_exists(directory / name)]
         except OSError as error:
             raise UserError(f"{TLS_VARIABLE}: cannot read {directory} ({error.strerror}); allow access") from None
         if missing:

@@ -10,6 +10,7 @@ from typing import Any
 
 from testbed.engines.cleanup import Orphan
 from testbed.engines.live.docker_checks import TIMEOUT, check_docker
+from testbed.paths import path_exists
 from testbed.system.resources import is_container
 from testbed.system.workdirs import is_locked
 
@@ -44,7 +45,7 @@ def find_orphaned_containers() -> Iterator[Orphan]:
         for container in client.containers.list(all=True, filters={"label": LABEL}, ignore_removed=True):
             workdir = Path(container.labels[LABEL])
             # If this process is in a container, a missing directory may still exist on the host.
-            if not is_locked(workdir) and (workdir.exists() or not is_container()):
+            if not is_locked(workdir) and (path_exists(workdir) or not is_container()):
                 name = container.id[:12]
                 description = f"container {name} of {workdir}"
                 yield Orphan(description, partial(_remove, container), f"docker rm --force {name}")

@@ -94,7 +94,7 @@ class _PooledConvolution:
         grad_conv = grad_conv.reshape(self._shape[0], -1)
         grad_matrix = grad_conv @ self._tiles.T
         np.sum(grad_matrix.ravel()[self._indices], axis=0, out=grad_weight.reshape(-1))
-        return grad_conv
+        return np.asarray(grad_conv)
 
     def backward_input(self, grad_conv: Matrix) -> Matrix:
         """Return the gradient with respect to the input, given the result of `backward`."""

@@ -56,7 +56,7 @@ def load_small_fashion_mnist() -> Dataset:
 def _downsample(images: Array) -> Array:
     """Replace each block of 2 x 2 pixels with its rounded mean."""
     rows = images[:, ::2].astype(np.uint16) + images[:, 1::2]
-    return ((rows[:, :, ::2] + rows[:, :, 1::2] + 2) // 4).astype(np.uint8)
+    return np.asarray((rows[:, :, ::2] + rows[:, :, 1::2] + 2) // 4, np.uint8)
 
 
 def _has_package() -> bool:

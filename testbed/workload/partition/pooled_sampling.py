@@ -30,7 +30,7 @@ class PooledSampler:
             shards = [np.sort(np.concatenate(shards))]
         first_rank = self._stream * len(shards)
         order = make_rng(self._seed, RngStream.ORDER).permutation(len(shards))  # adjacent workers often have like data
-        return [BatchSampler(shards[i], self._workload.batch_size, self._seed, first_rank + int(i)) for i in order]
+        return [BatchSampler(shards[i], self._workload.batch_size, self._seed, first_rank + i) for i in order.tolist()]
 
     def take(self, position: int, count: int) -> Indices:
         """Return `count` sample indices, starting at `position` in the stream."""

@@ -11,7 +11,7 @@ import numpy as np
 import torch
 from torch import nn
 
-from testbed.usercode.signatures import read_signature
+from testbed.usercode.loader import read_signature
 from testbed.workload.datasets.batches import MASK_KEYS, TARGET_KEYS, map_leaves
 
 type Call = Callable[..., Any]

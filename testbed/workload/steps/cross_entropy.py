@@ -103,7 +103,8 @@ def run_eagerly() -> AbstractContextManager[Any]:
     """Return a context that suspends `torch.compile`, whose code bypasses the functions that are observed."""
     if "torch._dynamo" not in sys.modules:  # nothing is compiled, and the import takes seconds
         return nullcontext()
-    return torch.compiler.set_stance("force_eager")
+    context: AbstractContextManager[Any] = torch.compiler.set_stance("force_eager")
+    return context
 
 
 def _is_inside_compile() -> bool:

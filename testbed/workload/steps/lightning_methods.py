@@ -10,7 +10,7 @@ from typing import Any
 import torch
 from torch import nn
 
-from testbed.usercode.signatures import read_signature
+from testbed.usercode.loader import read_signature
 from testbed.workload.datasets.batches import split_batch
 from testbed.workload.steps.calling import FirstSuccessful, get_logits, is_scripted, to_device
 from testbed.workload.steps.cross_entropy import CrossEntropyCall, intercept, record_cross_entropy

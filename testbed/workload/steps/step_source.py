@@ -14,9 +14,8 @@ from torch import nn
 
 from testbed.spec.run import IGNORE_INDEX, Workload
 from testbed.spec.user_code import is_user_code
-from testbed.usercode.loader import load_function
+from testbed.usercode.loader import load_function, read_signature
 from testbed.usercode.reference import Reference
-from testbed.usercode.signatures import read_signature
 from testbed.workload.datasets.base import DatasetInfo, Encoding
 from testbed.workload.datasets.batches import TARGET_KEYS
 from testbed.workload.steps.buffers import Buffers

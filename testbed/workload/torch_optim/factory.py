@@ -14,8 +14,7 @@ from torch.optim import Optimizer
 from testbed.spec.run import Workload
 from testbed.spec.training import MUON, OWN_OPTIMISER, TORCH_OPTIMISERS
 from testbed.usercode.errors import UserCodeError, format_call_error
-from testbed.usercode.loader import load_function
-from testbed.usercode.signatures import read_signature
+from testbed.usercode.loader import load_function, read_signature
 from testbed.workload.steps.lightning_trainer import Configuration, OptimiserError
 
 ADAMW_LR = 1e-3

@@ -15,8 +15,7 @@ from testbed.spec.training import MUON, OWN_OPTIMISER, TrainingReport, TrainingT
 from testbed.system.breakpoints import skip_breakpoints
 from testbed.usercode.confinement.execution import call_confined
 from testbed.usercode.errors import UserCodeError
-from testbed.usercode.loader import observe
-from testbed.usercode.signatures import read_signature
+from testbed.usercode.loader import observe, read_signature
 from testbed.workload.backends.pytorch import TorchBackend
 from testbed.workload.batch_reader import BatchReader
 from testbed.workload.datasets.registry import load_dataset

@@ -225,7 +225,7 @@ def test_rejects_invalid_algorithm_file(tmp_path: Path, old: str, new: str, loca
         ("ideas/", "", "{folder}/ideas is a directory; expected a Python file."),
         ("idea.py/x.py", "", "cannot read {folder}/idea.py/x.py: Not a directory; check the path."),
         ("./" + "x" * 300 + ".py", "", "x.py: File name too long; check the path."),
-        ('"./\\0.py"', "", "null byte"),
+        ('"./\\0.py"', "", "null character"),
         ("./bytes.py", "", "{folder}/bytes.py"),
         (
             "./my idea.py",

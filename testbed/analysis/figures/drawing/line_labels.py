@@ -56,7 +56,7 @@ def label_hline(
             text.set_position((X_OFFSET, side))
             break
     else:
-        text.set_position((X_OFFSET, sides[0] + np.sign(sides[0]) * (MARKER_RADIUS - 1)))  # clear of the markers
+        text.set_position((X_OFFSET, sides[0] + int(np.sign(sides[0])) * (MARKER_RADIUS - 1)))  # clear of the markers
     return text
 
 
@@ -65,4 +65,4 @@ def _intersects(curve: FloatArray, x_range: tuple[float, float], low: float, hig
     first, end = np.searchsorted(curve[:, 0], x_range, "right")
     values = curve[max(first - 1, 0) : end, 1]
     values = values[np.isfinite(values)]
-    return bool(len(values)) and values.min() <= high and values.max() >= low
+    return bool(len(values) and values.min() <= high and values.max() >= low)

@@ -212,7 +212,7 @@ def _sync_batch_norm(layer: Any, inputs: torch.Tensor) -> torch.Tensor:
         return torch.nn.modules.batchnorm._BatchNorm.forward(layer, inputs)
     channels = inputs.transpose(0, 1).flatten(1).float()
     local = torch.cat([channels.sum(1), channels.square().sum(1), channels.new_tensor([channels.shape[1]])])
-    totals = _AllReduce.apply(local, layer.process_group)  # type: ignore[no-untyped-call]
+    totals = _AllReduce.apply(local, layer.process_group)
     count = totals[-1]
     mean, mean_square = (totals[:-1] / count).chunk(2)
     variance = (mean_square - mean.square()).clamp(min=0)

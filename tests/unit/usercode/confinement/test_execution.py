@@ -160,7 +160,7 @@ def test_an_interrupted_task_leaves_nothing(account, number):
 
 def test_code_still_runs_without_namespaces(account):
     script = 'echo 0 > /proc/sys/user/max_mnt_namespaces; exec "$@"'  # a limit of the new user namespace only
-    command = python("print(call_confined(abs, -3), run_confined('string', timeout=900).returncode, find_refusal())")
+    command = python("print(call_confined(abs, -3), run_confined('colorsys', timeout=900).returncode, find_refusal())")
     assert account.run("unshare", "-r", "sh", "-ec", script, "sh", *command).startswith("3 0 creating namespaces")
 
 

@@ -51,7 +51,7 @@ def _run_flex_attention(query: Tensor, key: Tensor, value: Tensor, _: Any, mask:
     inputs = [query, key, value]
     if torch.is_autocast_enabled("cpu"):
         inputs = [tensor.to(torch.get_autocast_dtype("cpu")) for tensor in inputs]
-    return _FlexAttention.apply(*inputs, _get_density(mask))  # type: ignore[no-untyped-call]
+    return _FlexAttention.apply(*inputs, _get_density(mask))
 
 
 def map_flex_attention() -> None:

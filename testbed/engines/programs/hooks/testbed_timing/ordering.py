@@ -16,7 +16,7 @@ import torch
 import torch.distributed as dist
 from testbed_compute.device import get_device  # type: ignore[import-not-found]
 from torch import Tensor
-from torch._C._distributed_c10d import _create_work_from_future  # type: ignore[attr-defined]
+from torch._C._distributed_c10d import _create_work_from_future
 
 from . import collectives, log, streams
 from .streams import Marker

@@ -109,7 +109,7 @@ class Features:
         start = self._num_numeric
         for position in range(self._num_numeric, len(self.widths)):
             block = inputs[:, start : start + self.widths[position]]
-            start += self.widths[position]
+            start += int(self.widths[position])
             indices = self.values[mask, position]
             is_known = ~np.isnan(indices)
             block[is_known, indices[is_known].astype(int)] = 1
