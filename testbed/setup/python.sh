@@ -174,7 +174,7 @@ choose_python() {
         fi
         probe_python "$best"
     fi
-    python=$executable
+    python=${identity:-$executable}    # a link may be in a private directory, such as ~/.pyenv
 }
 
 # install_pip DIRECTORY: add pip to a virtual environment that lacks it, as those of uv do. Debian ships ensurepip in
