@@ -75,8 +75,6 @@ def _measure_frozen_output(module: nn.Module, compute_gradient: Callable[[int], 
     """Return the bytes per sample of the largest output of a layer for which autograd saves nothing."""
     import torch
 
-    from testbed.workload.steps.calling import is_scripted
-
     sizes = [0]
 
     def record(layer: nn.Module, inputs: object, output: object) -> None:
@@ -85,7 +83,7 @@ def _measure_frozen_output(module: nn.Module, compute_gradient: Callable[[int], 
 
     with ExitStack() as hooks:
         for layer in module.modules():
-            if list(layer.parameters(recurse=False)) and not is_scripted(layer):
+            if list(layer.parameters(recurse=False)):
                 hooks.enter_context(layer.register_forward_hook(record))
         compute_gradient(_LARGE_BATCH)
     return max(sizes) // _LARGE_BATCH

@@ -53,10 +53,6 @@ def square():
     return nn.Linear(4, 4)
 
 
-def scripted_norm():
-    return torch.jit.script(nn.Sequential(nn.BatchNorm1d(4), mlp()))
-
-
 def hooked_spectral():
     return nn.utils.spectral_norm(nn.Linear(4, 3))
 
@@ -122,10 +118,6 @@ def shifted_twice(logits, labels):
 def shifted_in_thread(logits, labels):
     with ThreadPoolExecutor(1) as pool:
         return pool.submit(shifted, logits, labels).result(60)
-
-
-def shifted_in_script(logits, labels):
-    return torch.jit.script(shifted)(logits, labels)
 
 
 def weighted_positions(logits, labels):

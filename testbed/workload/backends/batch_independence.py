@@ -21,7 +21,7 @@ SPREAD_RTOL = 1e-3
 
 
 def has_convolutions(net: nn.Module) -> bool:
-    """Return whether a module has convolutions. Their weights reveal those in TorchScript or in functional calls."""
+    """Return whether a module has convolutions. Their weights reveal those in functional calls."""
     if any(isinstance(module, nn.Conv1d | nn.ConvTranspose1d) for module in net.modules()):
         return True
     return any(parameter.ndim >= 4 for parameter in net.parameters())

@@ -6,7 +6,6 @@ import torch
 from torch.utils._pytree import tree_map_only
 
 from testbed.workload.datasets.batches import map_leaves, open_objects
-from testbed.workload.steps.calling import is_scripted
 
 
 def convert_half_inputs(module: torch.nn.Module, args: Any, kwargs: Any) -> Any:
@@ -30,7 +29,7 @@ def accept_doubles(net: torch.nn.Module) -> None:
         tensors = (*module.parameters(recurse=False), *module.buffers(recurse=False))
         has_weights = any(tensor.dtype == torch.float32 for tensor in tensors)
         is_library = type(module).__module__.startswith("torch.nn.") and not isinstance(module, torch.nn.Sequential)
-        if (has_weights or is_library) and not is_scripted(module):
+        if has_weights or is_library:
             module.register_forward_pre_hook(_convert_doubles, with_kwargs=True)
 
 

@@ -14,7 +14,6 @@ from testbed.workload.backends.pytorch import TorchBackend
 from testbed.workload.batch_reader import BatchReader
 from testbed.workload.rescorings import Rescoring
 from testbed.workload.seeding import seed_global_rngs
-from testbed.workload.steps.calling import is_scripted
 from testbed.workload.steps.criterion import Prediction, Task
 from testbed.workload.steps.cross_entropy import CrossEntropyCall, record_cross_entropy
 from testbed.workload.steps.observation import (
@@ -100,7 +99,7 @@ def _check_randomness(backend: TorchBackend, reader: BatchReader) -> list[str]:
         return []
     batch = reader.read_spread(NUM_SAMPLES, PARTS[0])
     inputs: list[list[torch.Tensor]] = []
-    if not step.scores_labels or is_scripted(backend.module):
+    if not step.scores_labels:
         return []
     for seed in range(NUM_TRIALS):
         inputs.append([])

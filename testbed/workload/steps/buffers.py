@@ -64,7 +64,7 @@ class Buffers:
         }
         yield
         for name, (version, value) in before.items():
-            buffer = attrgetter(name)(self._net)  # TorchScript has no get_buffer
+            buffer = self._net.get_buffer(name)
             if buffer.shape == value.shape and (buffer._version != version or not torch.equal(buffer, value)):
                 if not any(buffer is other for other in statistics):
                     self.stateful[name] = value

@@ -84,17 +84,11 @@ def unwrap_compiled(net: nn.Module) -> nn.Module:
     return getattr(net, "_orig_mod", net)
 
 
-def is_scripted(net: nn.Module) -> bool:
-    """Return whether a module is in TorchScript, which PyTorch is removing."""
-    jit = getattr(torch, "jit", None)
-    return isinstance(net, getattr(jit, "ScriptModule", ()))
-
-
 def find_target_parameter(net: nn.Module, inputs: Any, target: Any) -> str:
     """Return the parameter of `forward` that is named like a target and that `inputs` do not fill, if any."""
     try:
         names = list(read_signature(unwrap_compiled(net).forward).parameters)
-    except ValueError:  # a traced module has no signature
+    except ValueError:  # a built-in function may have no signature
         return ""
     if isinstance(inputs, Mapping):
         unfilled = [name for name in names if name not in inputs]

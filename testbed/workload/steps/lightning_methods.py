@@ -12,7 +12,7 @@ from torch import nn
 
 from testbed.usercode.loader import read_signature
 from testbed.workload.datasets.batches import split_batch
-from testbed.workload.steps.calling import FirstSuccessful, get_logits, is_scripted, to_device
+from testbed.workload.steps.calling import FirstSuccessful, get_logits, to_device
 from testbed.workload.steps.cross_entropy import CrossEntropyCall, intercept, record_cross_entropy
 from testbed.workload.steps.observation import Ancestry, LabelTracker, copy_batch, have_equal_values
 
@@ -73,7 +73,7 @@ def record_modules(modules: Sequence[nn.Module | None], call: Callable[[], Any])
 
     with ExitStack() as stack:
         for module in modules:
-            if module is not None and not is_scripted(module):
+            if module is not None:
                 stack.enter_context(intercept(module, "forward", partial(record, module)))
         observed.returned = call()
     return observed

@@ -211,7 +211,7 @@ def _run_trial(run: Run, overrides: Overrides) -> _Trial:
     tracker = SelectionTracker(overrides)
     with seed_global_rngs(0), record_cross_entropy() as calls, tracker:
         predictions, targets = run()
-    if predictions is not None and not tracker.describe(predictions).is_computed:  # as with TorchScript
+    if predictions is not None and not tracker.describe(predictions).is_computed:  # as in a C++ extension
         tracker.is_complete = False
     return _Trial(tracker, calls, targets, all(item.isfinite().all() for item in list_tensors(predictions)))
 

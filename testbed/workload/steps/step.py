@@ -162,7 +162,7 @@ class Step(ABC):
             return result.predictions, result.targets
 
         with suppress(UserCodeError), warnings.catch_warnings(action="ignore"):  # an evaluation reports its own errors
-            run()  # TorchScript cannot compile a function while it is observed
+            run()  # whatever happens only in the first call must not be observed
             self.selection = find_selection(self.module, run, batch[1])
         if self.selection.is_returned and self.selection.overrides:
             self.rescorings.append(Rescoring.RETURNED_SELECTION)

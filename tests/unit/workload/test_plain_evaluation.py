@@ -14,7 +14,6 @@ from testbed.workload.dry_run import run_dry
 from testbed.workload.objective import Objective
 from tests.support import scored_workloads as user
 from tests.support.custom_workload import make_run, score
-from tests.support.torchscript import needs_torchscript
 
 pytestmark = [pytest.mark.usefixtures("unconfined"), pytest.mark.filterwarnings("ignore::DeprecationWarning")]
 
@@ -47,9 +46,6 @@ def train(run, factory):
         ("tokens", "table", "loss", "shifted_by_hand", user.plain_next_tokens, True),
         ("tokens", "table", "loss", "shifted_twice", user.plain_next_tokens, True),
         ("tokens", "table", "loss", "shifted_in_thread", user.plain_next_tokens, True),
-        pytest.param(
-            "tokens", "table", "loss", "shifted_in_script", user.plain_next_tokens, True, marks=needs_torchscript
-        ),
         pytest.param(
             "points", "compiled", "training_step", "own_loss", user.plain_classes, True, marks=pytest.mark.exhaustive
         ),
@@ -111,15 +107,7 @@ def test_no_counted_label_is_an_error(tmp_path):
         score(Objective(replace(workload, data=f"{tmp_path}/user.py:unlabelled"), 1, 1))
 
 
-@needs_torchscript
-def test_scripted_batch_norm_is_refused_with_its_cause(tmp_path):
-    with pytest.raises(SpecError, match=r"batch norm .* TorchScript"):
-        make_run(tmp_path, data=":points", model=":scripted_norm")
-
-
-def test_training_and_scoring_need_no_script_module(tmp_path, monkeypatch):
-    if hasattr(torch, "jit"):
-        monkeypatch.delattr(torch.jit, "ScriptModule", raising=False)
+def test_masked_language_model_is_scored_without_warnings(tmp_path):
     run = make_run(tmp_path, "99%", data=":tokens", model=":table", training_step=":masked_language_model")
     row, net = train(run, "table")
     is_correct = user.plain_masked_tokens(net, *user.tokens()[1].tensors)

@@ -29,7 +29,6 @@ from testbed.workload.objective import Objective
 from tests.support import custom_workload
 from tests.support.cli import run_cli, run_without_report
 from tests.support.custom_workload import SITES, make_run, make_sections, paste_step, score
-from tests.support.torchscript import needs_torchscript
 
 SOURCE = """
 class Graphs:
@@ -86,7 +85,6 @@ def positives_first():
     arrays["train_labels"][:2] = 1
     return arrays
 
-def scripted(): return torch.jit.script(two())
 def numpy_error(outputs, targets): return np.abs(outputs.numpy() - targets.numpy()).mean()
 def penalised(outputs, targets): return second(outputs, targets) + outputs[0].square().mean()
 def second(outputs, targets): return F.cross_entropy(outputs[1], targets)
@@ -287,7 +285,6 @@ def test_metric_does_not_broadcast(tmp_path, user, name):
         ({"model": ":Smoothed"}, "differs from the default loss"),
         ({"model": ":Constrained"}, 'parameters, such as "a.weight"'),
         ({"model": ":synchronised"}, "SyncBatchNorm is not synchronised"),
-        pytest.param({"model": ":scripted"}, "", marks=needs_torchscript),
         ({"model": ":ProbabilitiesFirst", "loss": ":second"}, ""),
         ({"model": ":one", "data": ":quantities", "training_step": ":logging"}, "unless that is intended"),
     ],
