@@ -5,6 +5,10 @@ from typing import Annotated
 import typer
 
 from testbed.terminal.console import CONSOLE, render_plain, show
+lazy from testbed.node.algorithm_info import describe_algorithms
+lazy from testbed.spec.builtin_algorithms import resolve_algorithm_name
+lazy from testbed.spec.catalogue import is_path
+lazy from testbed.terminal.algorithm_list import format_json, render_algorithms, render_details
 
 
 def algorithms(
@@ -15,11 +19,6 @@ def algorithms(
     as_json: Annotated[bool, typer.Option("--json", help="Print JSON.")] = False,
 ) -> None:
     """List the algorithms, or describe some in full."""
-    from testbed.node.algorithm_info import describe_algorithms
-    from testbed.spec.builtin_algorithms import resolve_algorithm_name
-    from testbed.spec.catalogue import is_path
-    from testbed.terminal.algorithm_list import format_json, render_algorithms, render_details
-
     requested = [resolve_algorithm_name(name) for name in names or []]
     descriptions = describe_algorithms(requested)
     if as_json:

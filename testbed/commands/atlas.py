@@ -10,6 +10,10 @@ from testbed.commands.run import handle_interrupt
 from testbed.errors import UserError
 from testbed.paths import EXPERIMENTS
 from testbed.terminal.console import echo, echo_unwrapped
+lazy from testbed.runner.experiment import ExecutionOptions
+lazy from testbed.terminal.listener import ProgressListener
+lazy from testbed.tools.studies.atlas import add_to_atlas, write_atlas
+lazy from testbed.tools.studies.leaderboard import describe_rank
 
 
 def atlas(
@@ -37,10 +41,6 @@ def atlas(
     Requires the finished runs of the experiment. With --add, run one more algorithm in every configuration and print
     its rank instead.
     """
-    from testbed.runner.experiment import ExecutionOptions
-    from testbed.terminal.listener import ProgressListener
-    from testbed.tools.studies.atlas import add_to_atlas, write_atlas
-
     if add is None:
         write_atlas(file, results, page, engine, only or ())
         echo_unwrapped(str(page))
@@ -49,8 +49,6 @@ def atlas(
         raise UserError("--add is empty; expected an algorithm such as my_idea")
     if engine:
         raise UserError("--add always uses the engine in the experiment file; omit --engine")
-    from testbed.tools.studies.leaderboard import describe_rank
-
     with handle_interrupt():
         standings = add_to_atlas(add, file, results, ExecutionOptions(jobs, timeout), ProgressListener(), only or ())
     for standing in standings:

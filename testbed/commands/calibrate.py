@@ -7,6 +7,9 @@ import typer
 from testbed.commands.options import File, Jobs, ResultsDir, Timeout
 from testbed.commands.run import handle_interrupt
 from testbed.terminal.console import echo, echo_unwrapped, show
+lazy from testbed.terminal.listener import TerminalListener
+lazy from testbed.tools.calibrate.run import calibrate as run_calibration
+lazy from testbed.tools.calibrate.terminal import build_calibration_table
 
 
 def calibrate(file: File, results: ResultsDir = Path("results"), jobs: Jobs = None, timeout: Timeout = 3600) -> None:
@@ -14,14 +17,9 @@ def calibrate(file: File, results: ResultsDir = Path("results"), jobs: Jobs = No
 
     Runs the experiment's first seed and a set of network probes on both the sim and virtual engines.
     """
-    from testbed.terminal.listener import TerminalListener
-    from testbed.tools.calibrate.run import calibrate as run_calibration
-
     with handle_interrupt():
         outcome = run_calibration(file, results, jobs, timeout, TerminalListener())
     if outcome.calibration is not None:
-        from testbed.tools.calibrate.terminal import build_calibration_table
-
         show(build_calibration_table(outcome.calibration))
         echo(f"{outcome.caption}.")
         for path in outcome.files:

@@ -4,7 +4,6 @@ import math
 import sys
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from testbed.commands.options import EngineOption, File, Name, ResultsDir, Settings
 from testbed.errors import UserError
@@ -12,10 +11,30 @@ from testbed.listing import format_count
 from testbed.spec.engines import ENGINES
 from testbed.terminal.console import echo, echo_unwrapped, show
 from testbed.usercode.confinement.context import report_unconfined
-
-if TYPE_CHECKING:
-    from testbed.runner.planning import ExperimentPlan
-    from testbed.spec.loader.sweep import Sweep
+lazy from testbed.analysis.quantities import format_duration
+lazy from testbed.analysis.text.sweep import format_sweep_headline
+lazy from testbed.engines.preflight import require_programs, require_workload
+lazy from testbed.engines.virtual.capacity import require_memory
+lazy from testbed.runner.executor import LocalExecutor
+lazy from testbed.runner.forecast import build_forecast
+lazy from testbed.runner.loading import contains_runs, read_experiment
+lazy from testbed.runner.output import format_debug_hint
+lazy from testbed.runner.planning import ExperimentPlan
+lazy from testbed.runner.replacement import ReplacementPlan, build_plan
+lazy from testbed.runner.reporting.stored_runs import load_comparison
+lazy from testbed.runner.reuse.staleness import find_pending_runs
+lazy from testbed.runner.seeds import restore_seeds
+lazy from testbed.runner.tuner.search import count_trials
+lazy from testbed.runner.tuner.tuning import apply_stored_rates, apply_tuning, assume_finalists
+lazy from testbed.runner.validation.ignored_settings import require_simulated_axes
+lazy from testbed.runner.validation.scale_check import preview_scale_warning
+lazy from testbed.runner.validation.settings_checks import find_settings_caveats, log_caveats, preview_caveats
+lazy from testbed.runner.validation.smoke_test import run_smoke_tests
+lazy from testbed.spec.loader.sweep import Sweep
+lazy from testbed.spec.loader.training_notes import describe_optimisers
+lazy from testbed.spec.search.space import format_values
+lazy from testbed.terminal.path_table import render_paths
+lazy from testbed.workload.checks import describe_workload
 
 LONG_DURATION = 300.0
 """Estimated wall-clock seconds from which the duration of an experiment is printed."""
@@ -36,19 +55,6 @@ def check(
     Smoke-tests custom algorithms for one second, and reports missing datasets and conflicting results. Data loaders
     and model factories run as in plain Python, so they can write files.
     """
-    from testbed.engines.preflight import require_programs, require_workload
-    from testbed.engines.virtual.capacity import require_memory
-    from testbed.runner.loading import read_experiment
-    from testbed.runner.output import format_debug_hint
-    from testbed.runner.replacement import ReplacementPlan, build_plan
-    from testbed.runner.reuse.staleness import find_pending_runs
-    from testbed.runner.seeds import restore_seeds
-    from testbed.runner.tuner.tuning import apply_stored_rates
-    from testbed.runner.validation.ignored_settings import require_simulated_axes
-    from testbed.runner.validation.scale_check import preview_scale_warning
-    from testbed.runner.validation.settings_checks import find_settings_caveats, log_caveats, preview_caveats
-    from testbed.runner.validation.smoke_test import run_smoke_tests
-
     sweep = read_experiment(file, engine, settings=settings or (), name=name, results=results)
     sweep = restore_seeds(sweep, results)
     require_programs(sweep.runs)
@@ -78,12 +84,6 @@ def check(
 
 def _show_runs(sweep: Sweep, file: Path | str) -> None:
     """Print the runs, their workload, and the trials that precede them."""
-    from testbed.runner.tuner.search import count_trials
-    from testbed.runner.tuner.tuning import assume_finalists
-    from testbed.spec.loader.training_notes import describe_optimisers
-    from testbed.spec.search.space import format_values
-    from testbed.workload.checks import describe_workload
-
     experiment, runs, num_runs = sweep.first, sweep.runs, len(assume_finalists(sweep).runs)
     labels = ", ".join(dict.fromkeys(run.algorithm.label for run in runs))
     unit = "seconds" if ENGINES[experiment.engine].real_time else "virtual seconds"
@@ -127,10 +127,7 @@ def _show_runs(sweep: Sweep, file: Path | str) -> None:
 
 def _show_duration(plan: ExperimentPlan) -> None:
     """Print the rough duration of the pending trials and runs if it is long, and what would shorten it."""
-    from testbed.analysis.quantities import format_duration
     from testbed.engines.estimates.runtime_estimate import estimate_runtime
-    from testbed.runner.executor import LocalExecutor
-    from testbed.runner.forecast import build_forecast
 
     runs = plan.specs
     if not runs or any(run.algorithm.programs for run in runs):  # a program's cost is unknown
@@ -154,8 +151,6 @@ def _show_duration(plan: ExperimentPlan) -> None:
 
 def _show_paths(sweep: Sweep) -> None:
     """Print what each worker gets in the first configuration, before any `workload.scale`."""
-    from testbed.terminal.path_table import render_paths
-
     config = sweep.configs[0]
     topology = config.experiment.network
     remarks = []
@@ -171,11 +166,6 @@ def _show_paths(sweep: Sweep) -> None:
 
 def _read_headline(sweep: Sweep, results: Path) -> str:
     """Return the headline of an experiment's finished runs, or an empty string if there are none."""
-    from testbed.analysis.text.sweep import format_sweep_headline
-    from testbed.runner.loading import contains_runs
-    from testbed.runner.reporting.stored_runs import load_comparison
-    from testbed.runner.tuner.tuning import apply_tuning
-
     if not contains_runs(results / sweep.name):
         return ""
     comparison = load_comparison(apply_tuning(sweep, results), results)

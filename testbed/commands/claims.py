@@ -8,6 +8,7 @@ import typer
 from testbed.commands.options import EngineOption, ResultsDir
 from testbed.paths import EXPERIMENTS
 from testbed.terminal.console import echo, echo_unwrapped
+lazy from testbed.tools.studies.claims import evaluate_claims
 
 
 def claims(
@@ -19,8 +20,6 @@ def claims(
 
     Writes the verdicts to a Markdown page in the results directory, named after the claims file.
     """
-    from testbed.tools.studies.claims import evaluate_claims
-
     evaluation = evaluate_claims(file, results, engine)
     for line in evaluation.verdicts:
         echo(line)

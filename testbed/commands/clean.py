@@ -6,15 +6,16 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from testbed.commands.options import check_path
 from testbed.errors import UserError
-
-if TYPE_CHECKING:
-    from testbed.engines.cleanup import Orphan
+lazy from testbed.engines.cleanup import Orphan, find_orphans
+lazy from testbed.engines.live.cleanup import DockerUnavailableError, find_orphaned_containers
+lazy from testbed.record.run_dir import DirectoryLockedError, RunDir, find_run_dirs, lock_experiment
+lazy from testbed.record.superseded import find_superseded, is_rerun
 
 
 def clean(
@@ -49,9 +50,6 @@ def clean(
 
 
 def _find_orphans() -> Iterator[Orphan]:
-    from testbed.engines.cleanup import find_orphans
-    from testbed.engines.live.cleanup import DockerUnavailableError, find_orphaned_containers
-
     try:
         yield from find_orphaned_containers()
     except DockerUnavailableError as error:
@@ -61,9 +59,6 @@ def _find_orphans() -> Iterator[Orphan]:
 
 def _find_superseded(results: Path) -> Iterator[Orphan]:
     """Yield superseded runs and unfinished reruns while holding the corresponding experiment lock."""
-    from testbed.engines.cleanup import Orphan
-    from testbed.record.run_dir import DirectoryLockedError, RunDir, find_run_dirs, lock_experiment
-    from testbed.record.superseded import find_superseded, is_rerun
     from testbed.system.locks import supports_locks
 
     if not results.is_dir():

@@ -13,6 +13,11 @@ from testbed.engines.registry import check_host
 from testbed.listing import format_count, join_names
 from testbed.spec.engines import ENGINES, LOCAL_ENGINES
 from testbed.system.checks import Check, format_checks, get_failed_checks
+lazy from testbed.engines.virtual.benchmark import BenchmarkError, measure_throughput
+lazy from testbed.engines.virtual.checks import suggest_kernel_fix
+lazy from testbed.engines.virtual.kernel.lookup import find_kernel
+lazy from testbed.spec.parsing.diagnostics import format_unknown
+lazy from testbed.usercode.confinement.execution import find_refusal
 
 DEFAULT_ENGINE = next(iter(ENGINES))
 _INDENT = " " * 9
@@ -42,9 +47,6 @@ def doctor(
 
     Also measures the capacity of this machine. Exits with 0 if the given engine (default: virtual) is available.
     """
-    from testbed.spec.parsing.diagnostics import format_unknown
-    from testbed.usercode.confinement.execution import find_refusal
-
     if engine is not None and engine not in ENGINES:
         raise typer.BadParameter(format_unknown(engine, "an engine", ENGINES))
     with Console(stderr=True).status("checking this machine"):
@@ -68,10 +70,7 @@ def _measure(by_engine: dict[str, list[Check]]) -> HostCapacity:
     checks = by_engine.get("virtual")
     if checks is None or get_failed_checks(checks):
         return host
-    from testbed.engines.virtual.benchmark import BenchmarkError, measure_throughput
     from testbed.engines.virtual.capacity import get_max_guests, get_max_workers, get_memory_budget
-    from testbed.engines.virtual.checks import suggest_kernel_fix
-    from testbed.engines.virtual.kernel.lookup import find_kernel
 
     kernel = find_kernel()
     assert kernel is not None

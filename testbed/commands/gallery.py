@@ -7,6 +7,7 @@ import typer
 
 from testbed.commands.options import EngineOption, OutputPage, ResultsDir
 from testbed.terminal.console import echo_unwrapped
+lazy from testbed.tools.studies.gallery import write_gallery
 
 
 def gallery(
@@ -20,7 +21,5 @@ def gallery(
     Each section opens with the first paragraph of the experiment file's header comment. Existing sections on other
     experiments are kept.
     """
-    from testbed.tools.studies.gallery import write_gallery
-
     write_gallery(files, results, page, engine)
     echo_unwrapped(str(page))

@@ -9,6 +9,8 @@ import typer
 
 from testbed.errors import UserError
 from testbed.paths import PACKAGE, SETUP_COMMAND
+lazy from testbed.engines.virtual.kernel.lookup import find_kernel
+lazy from testbed.engines.virtual.kernel.recipe import require_platform
 
 kernel = typer.Typer(no_args_is_help=True, help="Build the guest kernel or print its path.")
 
@@ -25,8 +27,6 @@ def build_kernel(
     if it was interrupted.
     """
     from testbed.engines.virtual.kernel.__main__ import main
-    from testbed.engines.virtual.kernel.lookup import find_kernel
-    from testbed.engines.virtual.kernel.recipe import require_platform
 
     if source is not None and not source.is_file():
         raise UserError(f"--source: {source} is not a file; pass a Linux 6.1 tarball or Debian package")
@@ -40,8 +40,6 @@ def build_kernel(
 @kernel.command("path")
 def print_kernel_path() -> None:
     """Print the path of the guest kernel."""
-    from testbed.engines.virtual.kernel.lookup import find_kernel
-
     path = find_kernel()
     if path is None:
         raise UserError(f"the guest kernel is not built yet; build it with: {SETUP_COMMAND}")

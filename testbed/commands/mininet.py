@@ -8,6 +8,10 @@ import typer
 
 from testbed.commands.network import SetOption, holds_experiment, load_for_emulation, parse_settings
 from testbed.errors import UserError
+lazy from testbed.engines.mininet.sdn.checks import check_sdn_dependencies
+lazy from testbed.engines.preflight import require_kernel
+lazy from testbed.engines.virtual.mininet_cli import open_mininet_cli
+lazy from testbed.runner.loading import find_builtin_experiment
 
 
 def mininet(
@@ -23,11 +27,6 @@ def mininet(
     Piped commands are executed in turn.
     The CLI runs inside a guest, in virtual time, and needs no root.
     """
-    from testbed.engines.mininet.sdn.checks import check_sdn_dependencies
-    from testbed.engines.preflight import require_kernel
-    from testbed.engines.virtual.mininet_cli import open_mininet_cli
-    from testbed.runner.loading import find_builtin_experiment
-
     is_experiment = holds_experiment(find_builtin_experiment(Path(file)) or Path(file))
     source = load_for_emulation(str(file), parse_settings(settings or []), is_experiment)
     if source.network.forwarding == "sdn" and (message := check_sdn_dependencies()):

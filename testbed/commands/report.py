@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -23,9 +23,23 @@ from testbed.errors import UserError
 from testbed.scripting.sections import TOOL_SECTIONS
 from testbed.terminal.console import echo_unwrapped
 from testbed.usercode.inputs.loader_policy import NotCachedError, use_cached_data
-
-if TYPE_CHECKING:
-    from testbed.runner.reporting.comparison import DirectoryComparison
+lazy from testbed.analysis.speed_tables import describe_missing_baseline, describe_unusable_baseline
+lazy from testbed.runner.experiment import read_with_results, report_comparison
+lazy from testbed.runner.loading import (
+    build_no_results_error,
+    contains_runs,
+    find_builtin_experiment,
+    find_only_engine,
+    format_rerun_command,
+    read_experiment,
+)
+lazy from testbed.runner.reporting.comparison import DirectoryComparison, with_baseline
+lazy from testbed.runner.reporting.generated_files import warn_about_outdated_reports
+lazy from testbed.runner.reporting.report_cache import reuse_outputs
+lazy from testbed.runner.reporting.stored_runs import compare, compare_directory
+lazy from testbed.runner.upgrades import UpgradeError
+lazy from testbed.spec.loader.experiment_name import read_name
+lazy from testbed.terminal.listener import TerminalListener
 
 log = logging.getLogger(__name__)
 MAIN_PAPER_FILES = {
@@ -64,13 +78,6 @@ def report(
 
     For runs that were started with --set and --name, --name is enough.
     """
-    from testbed.analysis.speed_tables import describe_missing_baseline, describe_unusable_baseline
-    from testbed.runner.experiment import report_comparison
-    from testbed.runner.loading import find_builtin_experiment
-    from testbed.runner.reporting.comparison import with_baseline
-    from testbed.runner.reporting.generated_files import warn_about_outdated_reports
-    from testbed.terminal.listener import TerminalListener
-
     if target is not None and not target.strip():
         raise UserError("--target is empty; pass a value such as 80%, or omit it to use the experiment's target")
     if file.is_dir():
@@ -95,8 +102,6 @@ def report(
 
 
 def _write_paper(comparison: DirectoryComparison, main_only: bool) -> None:
-    from testbed.runner.reporting.report_cache import reuse_outputs
-
     with reuse_outputs(comparison) as outputs:
         out_dir, count = replace(comparison, outputs=outputs).write_paper(main_only=main_only)
     echo_unwrapped(f"LaTeX with the main figures, the table and the setup: {out_dir / 'results.tex'}")
@@ -124,9 +129,7 @@ def _compare_file(
 
 def _guess_results(file: Path, results: Path, engine: Engine | None, name: str | None) -> Path:
     """Return the directory of an experiment's runs, without validating its file."""
-    from testbed.runner.loading import contains_runs
     from testbed.spec.engines import ENGINES
-    from testbed.spec.loader.experiment_name import read_name
 
     name = name or read_name(file)
     names = [f"{name}-{engine}", name] if engine else [name, *(f"{name}-{other}" for other in ENGINES)]
@@ -137,8 +140,6 @@ def _guess_results(file: Path, results: Path, engine: Engine | None, name: str |
 
 
 def _find_named_results(file: Path, results: Path, engine: Engine | None, name: str) -> Path:
-    from testbed.runner.loading import build_no_results_error, contains_runs, find_only_engine, read_experiment
-
     sweep = read_experiment(file, engine, name=name, results=results)
     other = None if engine else find_only_engine(sweep, results)
     root = results / (f"{sweep.name}-{other}" if other else sweep.name)
@@ -150,11 +151,6 @@ def _find_named_results(file: Path, results: Path, engine: Engine | None, name: 
 def _compare_experiment(
     file: Path, results: Path, engine: Engine | None, settings: Sequence[str], name: str | None
 ) -> DirectoryComparison:
-    from testbed.runner.experiment import read_with_results
-    from testbed.runner.loading import format_rerun_command
-    from testbed.runner.reporting.stored_runs import compare
-    from testbed.runner.upgrades import UpgradeError
-
     try:
         sweep = read_with_results(file, engine, results, settings, name)
     except UpgradeError as error:
@@ -167,8 +163,6 @@ def _compare_experiment(
 
 
 def _compare_directory(source: Path) -> DirectoryComparison:
-    from testbed.runner.reporting.stored_runs import compare_directory
-
     root = source.resolve()  # "." has no name
     if not any(root.glob("*/seed=*")) and not any(root.glob("*=*/*/seed=*")):
         subdir = next((path.parents[1] for path in sorted(root.glob("*/*/seed=*"))), None)

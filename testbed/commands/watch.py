@@ -5,7 +5,7 @@ import os
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 from rich.console import Group
@@ -13,11 +13,12 @@ from rich.live import Live
 
 from testbed.errors import UserError
 from testbed.terminal.console import CONSOLE, LiveDisplay, echo, echo_unwrapped
-
-if TYPE_CHECKING:
-    from testbed.record.progress import Progress
-    from testbed.record.progress_file import BatchProcess, Report
-    from testbed.terminal.watch import CommandStatus
+lazy from testbed.analysis.measures.run_status import get_display_status
+lazy from testbed.record.progress import Progress
+lazy from testbed.record.progress_file import BatchProcess, Report
+lazy from testbed.spec.metric import METRICS
+lazy from testbed.terminal.progress import STATUS_INTERVAL, format_progress
+lazy from testbed.terminal.watch import CommandStatus, scan_commands
 
 POLL_INTERVAL = 1.0
 """Seconds between updates."""
@@ -34,8 +35,6 @@ def watch(folder: Annotated[Path, typer.Argument(help="Results or experiment dir
 
     Waits for a run to start if none is active. Ctrl-C stops watching without affecting the runs.
     """
-    from testbed.analysis.measures.run_status import get_display_status
-
     if folder != DEFAULT_RESULTS and not os.path.isdir(folder):  # Path.is_dir raises on overlong names
         raise UserError(f"{folder} is not a directory; pass the directory that the runs are written to")
     statuses: list[CommandStatus] = []
@@ -54,8 +53,6 @@ def watch(folder: Annotated[Path, typer.Argument(help="Results or experiment dir
 
 def _wait_for_run(root: Path) -> None:
     """Block until there is an active or killed run. Without a terminal, give up after `START_TIMEOUT`."""
-    from testbed.terminal.watch import scan_commands
-
     deadline = math.inf if CONSOLE.is_terminal else time.monotonic() + START_TIMEOUT
     announced = False
     while time.monotonic() < deadline and not any(status.active or status.killed for status in scan_commands(root)):
@@ -70,8 +67,6 @@ def _poll(root: Path) -> Iterator[list[CommandStatus]]:
 
     If none is active initially, yield the commands that were killed and not resumed.
     """
-    from testbed.terminal.watch import scan_commands
-
     followed: set[BatchProcess] = set()
     last_active = time.monotonic()
     while True:
@@ -109,9 +104,6 @@ class _Screen(LiveDisplay):
 
     def _print(self, experiment: str, report: Report) -> None:
         """Print a run when it is first seen, when its state changes, and periodically in between."""
-        from testbed.spec.metric import METRICS
-        from testbed.terminal.progress import STATUS_INTERVAL, format_progress
-
         current = report.progress
         previous = self._printed.get((experiment, current.label, current.seed))
         elapsed = current.machine_seconds - previous.machine_seconds if previous else 0.0

@@ -4,7 +4,7 @@ import hashlib
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -23,10 +23,14 @@ from testbed.commands.options import (
 from testbed.commands.run import handle_interrupt
 from testbed.paths import format_command
 from testbed.terminal.console import echo, echo_unwrapped, show_blocks
-
-if TYPE_CHECKING:
-    from testbed.spec.loader.sweep import Sweep
-    from testbed.tools.what_if.findings import Findings
+lazy from testbed.runner.experiment import ExecutionOptions
+lazy from testbed.runner.loading import read_experiment
+lazy from testbed.spec.loader.sweep import Sweep
+lazy from testbed.tools.what_if.findings import Findings
+lazy from testbed.tools.what_if.outputs import write_outputs
+lazy from testbed.tools.what_if.profiler import Request, find_gains
+lazy from testbed.tools.what_if.terminal import CountingListener, format_findings
+lazy from testbed.tools.what_if.text import PASTE_HINT, list_lines_to_paste
 
 _option = partial(typer.Option, rich_help_panel=EXPERIMENT)
 
@@ -56,13 +60,6 @@ def what_if(
     Tries free settings first, and then faster links and workers. Short runs rank the changes in samples per second, and
     the best are confirmed in time to target. Finished runs are kept in <experiment>-what-if.
     """
-    from testbed.runner.experiment import ExecutionOptions
-    from testbed.runner.loading import read_experiment
-    from testbed.tools.what_if.outputs import write_outputs
-    from testbed.tools.what_if.profiler import Request, find_gains
-    from testbed.tools.what_if.terminal import CountingListener, format_findings
-    from testbed.tools.what_if.text import PASTE_HINT, list_lines_to_paste
-
     request = Request(factor, seeds, confirm, engine.value if engine else None)
     options = ExecutionOptions(jobs, timeout, keep_going, rerun_stale, cluster)
     sweep = read_experiment(file, request.engine, only or (), settings=settings or (), name=name, results=results)

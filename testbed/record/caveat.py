@@ -5,6 +5,8 @@ from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import get_args
 
+lazy from pydantic import TypeAdapter
+
 from testbed.api.datatypes import Severity
 from testbed.record.caveat_kinds import Consequence, get_kind
 from testbed.record.json_file import read_optional, write_optional
@@ -128,6 +130,4 @@ def read_caveats(root: Path) -> tuple[Caveat, ...]:
 
 
 def _parse_caveats(stored: object) -> tuple[Caveat, ...]:
-    from pydantic import TypeAdapter  # guests import this module, but no pydantic
-
     return TypeAdapter(tuple[Caveat, ...]).validate_python(stored)

@@ -20,6 +20,7 @@ from typing import Any, NamedTuple
 from testbed.usercode.credentials import mask_text
 from testbed.usercode.hidden_globals import list_private_values
 from testbed.usercode.tracebacks import format_user_traceback
+lazy from testbed.record.provenance.masked_source import mask_literals
 
 FILES_DIR = "files"
 """Directory of a run with what its programs wrote."""
@@ -102,8 +103,6 @@ class OutputLog:
 
     def write_error(self, error: BaseException, origin: Origin | None = None) -> None:
         """Add the user's part of a traceback, if it has one."""
-        from testbed.record.provenance.masked_source import mask_literals  # only failures need its patterns
-
         self.flush()
         lines = mask_literals(format_user_traceback(error)).encode(errors="backslashreplace").splitlines()
         self._append(origin or self.locate(), RAISED, lines)

@@ -13,7 +13,8 @@ from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 from threading import Lock
-from typing import TYPE_CHECKING
+
+lazy from pydantic import TypeAdapter
 
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunDir, find_run_dirs
@@ -21,9 +22,6 @@ from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import serialise
 from testbed.system.atomic_write import write_atomically
-
-if TYPE_CHECKING:
-    from pydantic import TypeAdapter
 
 FILE = "progress.json"
 REPORT_INTERVAL = 1.0
@@ -122,8 +120,6 @@ class Report:
 
 @cache
 def _get_adapter() -> TypeAdapter[Report]:
-    from pydantic import TypeAdapter  # slow import that writers do not need
-
     return TypeAdapter(Report)
 
 

@@ -2,23 +2,18 @@
 
 import logging
 from pathlib import Path
-from typing import TYPE_CHECKING
+
+lazy import pandas as pd
 
 from testbed.record.json_file import read_json
 from testbed.record.tables import MEAN
-
-if TYPE_CHECKING:
-    import pandas as pd
-
-    from testbed.record.results import Results
+lazy from testbed.record.results import Results
 
 MODEL_FILE, MODEL_INFO_FILE = "final_model.pt", "final_model.json"
 
 
 def list_saved_models(results: Results) -> pd.DataFrame:
     """Return a row for each saved model: algorithm, seed, its node, time and version in `metrics`, and its path."""
-    import pandas as pd
-
     rows = [
         {
             **read_json(Path(path, MODEL_INFO_FILE)),

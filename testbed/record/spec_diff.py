@@ -20,6 +20,7 @@ from testbed.spec.shown_settings import serialise_settings
 from testbed.spec.table_reference import TableReference, is_table
 from testbed.spec.throughput import COMPRESSION_METHODS
 from testbed.spec.training import TrainingTraits
+lazy from testbed.spec.parsing import units
 
 MAX_CHANGES = 3
 """Maximum number of differences listed in a message."""
@@ -305,6 +306,4 @@ def _format_quantity(value: float, kind: str) -> str:
     """Format a number with its unit, if it has one."""
     if not kind or not math.isfinite(value):
         return f"{value:.12g}"
-    from testbed.spec.parsing import units  # imports pydantic, which is too slow for guests
-
     return units.format_quantity(value, getattr(units, kind))

@@ -14,6 +14,8 @@ from itertools import islice
 from pathlib import Path
 from typing import Any
 
+lazy import pyarrow as pa
+
 from testbed.system.atomic_write import replace_atomically
 
 TABLES: dict[str, dict[str, str]] = {
@@ -122,8 +124,6 @@ class ConversionStats:
 
 def get_schema(table: str, metrics: Sequence[str] = ()) -> Any:
     """Return the `pyarrow.Schema` of a table. Only floats are nullable, e.g. `arrived` of an undelivered message."""
-    import pyarrow as pa
-
     columns = _get_columns(table, metrics).items()
     return pa.schema([pa.field(name, pa.type_for_alias(dtype), nullable=dtype == "float64") for name, dtype in columns])
 
@@ -170,15 +170,12 @@ def write_rows(path: Path, table: str, rows: Iterable[Mapping[str, Any]], metric
 
 def write_columns(path: Path, table: str, columns: Mapping[str, Sequence[Any]]) -> int:
     """Like `write_rows`, for equally long columns of valid values. Optional columns may be omitted."""
-    import pyarrow as pa
-
     length = len(next(iter(columns.values())))
     omitted = {name: [COLUMN_DEFAULTS[table, name]] * length for name in TABLES[table] if name not in columns}
     return _write_batches(path, table, pa.table({**columns, **omitted}, get_schema(table)).to_batches(), ())
 
 
 def _write_batches(path: Path, table: str, batches: list[Any], metrics: Sequence[str]) -> int:
-    import pyarrow as pa
     import pyarrow.parquet as pq
 
     merged = pa.Table.from_batches(batches, get_schema(table, metrics)).combine_chunks()
@@ -226,8 +223,6 @@ def _split_batches(rows: Iterable[Mapping[str, Any]]) -> Iterator[list[Mapping[s
 
 def _to_arrow(table: str, rows: list[Mapping[str, Any]], metrics: Sequence[str]) -> Any:
     """Convert rows to an Arrow batch, checking the table's columns and types."""
-    import pyarrow as pa
-
     names, schema = _get_columns(table, metrics), get_schema(table, metrics)
     required = {name for name in TABLES[table] if (table, name) not in COLUMN_DEFAULTS}
     for row in rows:

@@ -27,10 +27,14 @@ from testbed.spec.user_files import ALGORITHM, PROGRAM, list_role_dirs
 from testbed.system.resources import count_cpus
 from testbed.system.signals import defer_signals
 from testbed.workload.backends.base import resolve_torch
+lazy from testbed.analysis.measures.failures.stalls import find_stalls
+lazy from testbed.analysis.text.failures import format_wait
+lazy from testbed.engines.estimates.runtime_estimate import RuntimePredictor
+lazy from testbed.record.results import load_single_run
+lazy from testbed.runner.cluster.executor import connect
+lazy from testbed.runner.cluster.validation import require_dask
 
 if TYPE_CHECKING:
-    from testbed.engines.estimates.runtime_estimate import RuntimePredictor
-
     type WorkItems = Sequence[tuple[RunSpec, RunDir]]
     """Runs to execute and their directories."""
 
@@ -120,11 +124,7 @@ def open_executor(
         return
     if any(run.algorithm.programs for run in runs):
         raise UserError("programs can only run locally; omit --cluster")
-    from testbed.runner.cluster.validation import require_dask
-
     require_dask()
-    from testbed.runner.cluster.executor import connect
-
     with connect(cluster, runs, kernel, jobs, timeout) as executor, accept_worker_cpus():
         yield executor
 
@@ -150,8 +150,6 @@ def execute_batch(
         keep_going: Whether to train even if the measured network is outside its tolerance.
         has_result: Tests whether a directory has a usable result, which a failed rerun must not replace.
     """
-    from testbed.engines.estimates.runtime_estimate import RuntimePredictor
-
     if not work:
         return 0
     forecast = forecast or RuntimePredictor()
@@ -223,10 +221,6 @@ def _require_space(directory: Path, reason: str) -> None:
 
 def _describe_stall(run: RunSpec, run_dir: RunDir) -> str:
     """Return the time and the cause of a finished run's stall, or "" unless the whole run stalled."""
-    from testbed.analysis.measures.failures.stalls import find_stalls
-    from testbed.analysis.text.failures import format_wait
-    from testbed.record.results import load_single_run
-
     try:
         stalls = find_stalls(load_single_run(run, run_dir.path))
     except Exception:  # the status line must not abort the remaining runs

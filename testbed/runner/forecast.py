@@ -4,7 +4,6 @@ import time
 from collections.abc import Callable, Sequence
 from math import ceil
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from testbed.analysis.quantities import format_duration
 from testbed.engines.timeout import restarts_on_progress
@@ -12,10 +11,8 @@ from testbed.record.progress_file import FILE, read_report
 from testbed.record.run_dir import RunDir
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
-
-if TYPE_CHECKING:
-    from testbed.engines.estimates.runtime_estimate import RuntimePredictor
-    from testbed.record.progress import Progress
+lazy from testbed.engines.estimates.runtime_estimate import TARGET_FRACTION, RuntimePredictor, estimate_makespan
+lazy from testbed.record.progress import Progress
 
 MIN_PROGRESS = 0.2
 MIN_TRAINING_TIME = 60.0
@@ -26,8 +23,6 @@ MAX_PROGRESS_TO_TARGET = 0.8
 
 def build_forecast(runs: Sequence[RunSpec], results: Path) -> RuntimePredictor:
     """Return a runtime estimator fitted to the finished runs among `runs`."""
-    from testbed.engines.estimates.runtime_estimate import RuntimePredictor
-
     forecast = RuntimePredictor()
     for run in runs:
         run_dir = RunDir.for_run(results, run)
@@ -98,8 +93,6 @@ class EtaEstimator:
 
     def estimate_remaining(self) -> float | None:
         """Return the remaining wall-clock seconds, or None if there is no estimate yet."""
-        from testbed.engines.estimates.runtime_estimate import estimate_makespan
-
         if not self._forecast.calibrated:
             return self._extrapolate()
         durations = [self._estimates[key] * self._forecast.get_scale(run) for key, run in self._unfinished.items()]
@@ -121,8 +114,6 @@ class EtaEstimator:
 
 def _estimate_progress(run: RunSpec, progress: Progress) -> float:
     """Return the fraction of a run that is complete."""
-    from testbed.engines.estimates.runtime_estimate import TARGET_FRACTION
-
     fraction = progress.fraction or 0.0
     if not fraction and not run.horizon.open_end:
         fraction = min(1.0, progress.time / run.horizon.time)

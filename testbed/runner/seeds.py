@@ -5,18 +5,21 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from itertools import count, islice
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from testbed.errors import skip_if_read_only
 from testbed.record.annotations.seed_plan import SeedPlan, read_seed_plan, write_seed_plan
 from testbed.record.run_dir import RunDir
 from testbed.runner.reuse.staleness import find_missing_or_stale
 from testbed.spec.sections.seeds import MIN_AUTO_SEEDS, AutoSeeds
-
-if TYPE_CHECKING:
-    from testbed.spec.loader.experiment import Experiment
-    from testbed.spec.loader.sweep import Sweep
-    from testbed.spec.run import RunSpec
+lazy from testbed.analysis.comparison import Comparison
+lazy from testbed.analysis.measures.inference.contenders import choose_seed_counts
+lazy from testbed.analysis.measures.run_times import get_lead_resolution
+lazy from testbed.record.results import find_run_keys
+lazy from testbed.runner.reporting.stored_runs import load_runs
+lazy from testbed.spec.loader.expand import expand
+lazy from testbed.spec.loader.experiment import Experiment
+lazy from testbed.spec.loader.sweep import Sweep
+lazy from testbed.spec.run import RunSpec
 
 log = logging.getLogger(__name__)
 DECIDING_TABLES = ("metrics", "links", "notes", "spans")
@@ -76,8 +79,6 @@ def _map_auto(sweep: Sweep, change: Callable[[Experiment], Experiment]) -> Sweep
 
 
 def _restore_seeds(experiment: Experiment, root: Path) -> Experiment:
-    from testbed.record.results import find_run_keys
-
     assert experiment.stopping_rule is not None
     plan = read_seed_plan(root)
     planned = plan.seeds if plan.rule else {}
@@ -96,12 +97,6 @@ def _restore_seeds(experiment: Experiment, root: Path) -> Experiment:
 
 
 def _add_seeds(experiment: Experiment, results: Path, rerun_stale: bool) -> Experiment:
-    from testbed.analysis.comparison import Comparison
-    from testbed.analysis.measures.inference.contenders import choose_seed_counts
-    from testbed.analysis.measures.run_times import get_lead_resolution
-    from testbed.runner.reporting.stored_runs import load_runs
-    from testbed.spec.loader.expand import expand
-
     runs = expand(experiment)
     for run in runs:
         run_dir = RunDir.for_run(results, run)

@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from testbed.analysis.algorithm_names import format_algorithm
 from testbed.errors import skip_if_read_only
@@ -15,11 +14,10 @@ from testbed.runner.tuner.tuning import restore_tuned
 from testbed.spec.loader.expand import expand
 from testbed.spec.loader.matrix import format_cell_name
 from testbed.spec.parsing.diagnostics import SpecError
-
-if TYPE_CHECKING:
-    from testbed.spec.loader.experiment import Experiment
-    from testbed.spec.loader.sweep import Sweep
-    from testbed.spec.run import AlgorithmConfig, RunSpec
+lazy from testbed.record.results import find_run_keys
+lazy from testbed.spec.loader.experiment import Experiment
+lazy from testbed.spec.loader.sweep import Sweep
+lazy from testbed.spec.run import AlgorithmConfig, RunSpec
 
 Changes = dict[Path, list[str]]
 """The changed settings of each finished run, by directory; an empty list if the run is not affected."""
@@ -53,8 +51,6 @@ def update_inert_settings(sweep: Sweep, results: Path) -> None:
 
 def _iter_stored_runs(experiment: Experiment, results: Path) -> Iterator[tuple[RunSpec, RunDir]]:
     """Yield the directory of each finished run, after the spec that the experiment gives it."""
-    from testbed.record.results import find_run_keys
-
     root = results / experiment.name
     seeds: dict[str, list[int]] = {}
     for label, seed in sorted(find_run_keys(root)):

@@ -3,16 +3,22 @@
 import logging
 from abc import ABC, abstractmethod
 from dataclasses import replace
-from typing import TYPE_CHECKING
+
+lazy from matplotlib.figure import Figure
 
 from testbed.errors import UserError
-
-if TYPE_CHECKING:
-    from matplotlib.figure import Figure
-
-    from testbed.analysis.comparison import Comparison
-    from testbed.analysis.figures.drawing.paper_layout import PaperFigure
-    from testbed.runner.reporting.comparison import DirectoryComparison
+lazy from testbed.analysis.comparison import Comparison
+lazy from testbed.analysis.figures.drawing.paper_layout import PaperFigure
+lazy from testbed.analysis.figures.drawing.run_selection import analyse_run
+lazy from testbed.analysis.figures.metric_vs_time import plot_metric_vs_time
+lazy from testbed.analysis.figures.paper.along_sweep import plot_sweep_breakdown, plot_sweep_speedups
+lazy from testbed.analysis.figures.paper.final_scores import plot_final_scores
+lazy from testbed.analysis.figures.paper.time_to_target import plot_time_to_target
+lazy from testbed.analysis.figures.peer_selection import plot_peer_selection
+lazy from testbed.analysis.figures.timeline import timeline
+lazy from testbed.analysis.measures.peer_selection import list_planning_algorithms
+lazy from testbed.analysis.speed_tables import describe_unusable_baseline
+lazy from testbed.runner.reporting.comparison import DirectoryComparison
 
 log = logging.getLogger(__name__)
 
@@ -33,8 +39,6 @@ class Plots(ABC):
         """Return the label of an algorithm, by default the fastest."""
 
     def _select_run(self, algorithm: str | None, seed: int | None) -> Comparison:
-        from testbed.analysis.figures.drawing.run_selection import analyse_run
-
         try:
             run = analyse_run(self._get_only_analysis(), self._find_label(algorithm), seed)
         except ValueError as error:
@@ -48,8 +52,6 @@ class Plots(ABC):
         Returns:
             The figure, or None if no model was evaluated.
         """
-        from testbed.analysis.figures.metric_vs_time import plot_metric_vs_time
-
         return _finalise(plot_metric_vs_time(self._get_only_analysis()))
 
     def plot_times(self) -> Figure | None:
@@ -58,9 +60,6 @@ class Plots(ABC):
         Returns:
             The figure, or None if no run reached the target.
         """
-        from testbed.analysis.figures.paper.final_scores import plot_final_scores
-        from testbed.analysis.figures.paper.time_to_target import plot_time_to_target
-
         comparison = self._get_only_analysis()
         return _finalise(plot_time_to_target(comparison) or plot_final_scores(comparison))
 
@@ -73,9 +72,7 @@ class Plots(ABC):
         Returns:
             The figure, or None if there is nothing to compare.
         """
-        from testbed.analysis.figures.paper.along_sweep import plot_sweep_speedups
         from testbed.analysis.figures.paper.speedups import plot_speedups
-        from testbed.analysis.speed_tables import describe_unusable_baseline
 
         label = self._find_label(baseline) if baseline else ""
         if comparison := self._get_comparison():
@@ -94,7 +91,6 @@ class Plots(ABC):
         Returns:
             The figure, or None if no steps were recorded.
         """
-        from testbed.analysis.figures.paper.along_sweep import plot_sweep_breakdown
         from testbed.analysis.figures.paper.breakdown import plot_breakdown
 
         comparison = self._get_comparison()
@@ -120,8 +116,6 @@ class Plots(ABC):
         Returns:
             The figure, or None if no steps were recorded.
         """
-        from testbed.analysis.figures.timeline import timeline
-
         return _finalise(timeline(self._select_run(algorithm, seed), start=start, end=end))
 
     def plot_traffic(self, algorithm: str | None = None, seed: int | None = None) -> Figure | None:
@@ -148,9 +142,6 @@ class Plots(ABC):
         Returns:
             The figure, or None if there is no such algorithm or it chose no peers.
         """
-        from testbed.analysis.figures.peer_selection import plot_peer_selection
-        from testbed.analysis.measures.peer_selection import list_planning_algorithms
-
         planners = list_planning_algorithms(self._get_only_analysis().results)
         if algorithm is None and not planners:
             return None

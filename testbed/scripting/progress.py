@@ -10,6 +10,7 @@ from threading import Lock
 from typing import Any
 
 from rich.console import Console
+lazy from IPython.display import display
 
 from testbed.record.progress import Progress
 from testbed.runner.events import Batch, Listener, ProgressCallback
@@ -43,8 +44,6 @@ class NotebookListener(Listener):
 
     @contextmanager
     def running(self, batch: Batch) -> Iterator[ProgressCallback]:
-        from IPython.display import display
-
         # Force terminal mode so that the view renders a table instead of log lines.
         console = Console(file=StringIO(), force_terminal=True, width=100, height=30)
         view, lock, last_refresh = create_view(batch, console), Lock(), 0.0

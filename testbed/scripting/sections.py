@@ -1,11 +1,10 @@
 """The sections that tools add to reports. A tool is imported only if it has stored something."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from testbed.analysis.report.section import ReportSection, SectionBuilder
-    from testbed.record.results import Results
+lazy from testbed.analysis.report.section import ReportSection, SectionBuilder
+lazy from testbed.record.results import Results
+lazy from testbed.tools.what_if.report import build_section
 
 
 def _build_what_if(results: Results) -> ReportSection | None:
@@ -15,8 +14,6 @@ def _build_what_if(results: Results) -> ReportSection | None:
     # The configurations of a sweep are one level deeper.
     if not any(experiment_dir.parent.glob("*-what-if")) and not any(experiment_dir.parent.parent.glob("*-what-if")):
         return None
-    from testbed.tools.what_if.report import build_section
-
     return build_section(results)
 
 

@@ -2,19 +2,24 @@
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy import pandas as pd
+lazy from matplotlib.figure import Figure
 
 from testbed.errors import IncompleteError
 from testbed.runner.events import Listener
 from testbed.scripting.experiment import Experiment, parse_experiment
 from testbed.usercode.inputs.loader_policy import call_loaders_once
-
-if TYPE_CHECKING:
-    import pandas as pd
-    from matplotlib.figure import Figure
-
-    from testbed.runner.events import Listener
-    from testbed.tools.what_if.findings import Findings
+lazy from testbed.runner.experiment import ExecutionOptions
+lazy from testbed.runner.loading import open_results, select_configs
+lazy from testbed.scripting.progress import create_listener
+lazy from testbed.spec.parsing.yaml_loader import parse_yaml
+lazy from testbed.tools.what_if.figure import plot_gains
+lazy from testbed.tools.what_if.findings import Findings
+lazy from testbed.tools.what_if.outputs import write_outputs
+lazy from testbed.tools.what_if.profiler import Request, find_gains
+lazy from testbed.tools.what_if.text import PASTE_HINT, describe_gains, list_lines_to_paste, list_remarks
 
 
 class WhatIf:
@@ -31,8 +36,6 @@ class WhatIf:
     @property
     def best(self) -> dict[str, Any]:
         """The `relax` value with the largest confirmed gain, except latency, for each label that any change helps."""
-        from testbed.spec.parsing.yaml_loader import parse_yaml
-
         algorithms = self._findings.algorithms
         return {item.label: parse_yaml(item.best.relax, "relax").value for item in algorithms if item.best}
 
@@ -42,13 +45,9 @@ class WhatIf:
         Returns:
             A Matplotlib figure with one panel per algorithm.
         """
-        from testbed.tools.what_if.figure import plot_gains
-
         return plot_gains(self._findings)
 
     def __repr__(self) -> str:
-        from testbed.tools.what_if.text import PASTE_HINT, describe_gains, list_lines_to_paste, list_remarks
-
         paragraphs = [describe_gains(algorithm) for algorithm in self._findings.algorithms]
         if lines := list_lines_to_paste(self._findings):
             paragraphs += [PASTE_HINT, "\n".join(lines)]
@@ -97,12 +96,6 @@ def what_if(
         UserError: If the experiment or an argument is invalid, or this machine lacks a requirement.
         RuntimeError: If no algorithm finishes its unchanged runs.
     """
-    from testbed.runner.experiment import ExecutionOptions
-    from testbed.runner.loading import open_results, select_configs
-    from testbed.scripting.progress import create_listener
-    from testbed.tools.what_if.outputs import write_outputs
-    from testbed.tools.what_if.profiler import Request, find_gains
-
     request = Request(factor, seeds, confirm, engine)
     options = ExecutionOptions(jobs, timeout, keep_going, rerun_stale, cluster)
     root = Path(results)

@@ -1,10 +1,8 @@
 """Independent random number streams derived from the seed of a run."""
 
 from enum import IntEnum
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    import numpy as np
+lazy import numpy as np
 
 
 class RngStream(IntEnum):
@@ -25,15 +23,11 @@ class RngStream(IntEnum):
 
 def make_rng(seed: int, stream: RngStream, *indices: int) -> np.random.Generator:
     """Create the generator for `stream` and `indices`."""
-    import numpy as np  # not every guest needs NumPy
-
     return np.random.default_rng(make_seed_sequence(seed, stream, *indices))
 
 
 def make_seed_sequence(seed: int, stream: RngStream, *indices: int) -> np.random.SeedSequence:
     """Create the seed of that generator. Spawn keys avoid the collisions of seed arithmetic."""
-    import numpy as np
-
     words = (seed, 0, 0, 0, stream, *indices)
     if min(words) >= 0 and max(words) < 2**32:  # NumPy takes most of its time to assemble these words
         return np.random.SeedSequence(np.array(words, np.uint32))

@@ -7,13 +7,11 @@ import os
 import re
 from collections.abc import Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from testbed.spec.table_reference import TABLE_SUFFIXES, is_table
 from testbed.usercode.reference import USER_FILE_SUFFIXES
-
-if TYPE_CHECKING:
-    from testbed.spec.run import Workload
+lazy from testbed.spec.parsing.diagnostics import format_unknown, quote
+lazy from testbed.spec.run import Workload
 
 LORA_HINT = 'start from "testbed new experiment tune.yaml --template lora"'
 _HUB_NAME = re.compile(r"\w[\w.-]*/\w[\w.-]*|[\w.-]*(bert|gpt|t5|bart|llama|minilm|mpnet|qwen|electra)[\w.-]*", re.I)
@@ -40,8 +38,6 @@ def is_pretrained_name(name: str, base_dir: Path) -> bool:
 
 def format_unknown_name(name: str, kind: str, choices: Iterable[str]) -> str:
     """Format an error for an unknown name, with a hint if it looks like a reference to custom code."""
-    from testbed.spec.parsing.diagnostics import format_unknown, quote  # imports pydantic
-
     if name.endswith(".py"):
         return f"{quote(name)} is not {kind}; add the function name, e.g. {name}:function."
     if name.endswith(".txt"):

@@ -7,6 +7,7 @@ The remainder is filled from other classes, so the measured skew is lower than t
 import numpy as np
 import numpy.typing as npt
 import pandas as pd
+lazy from scipy.special import betaln, xlogy
 
 from testbed.spec.run import Partition
 
@@ -43,8 +44,6 @@ def compute_expected_skew(alpha: float, totals: FloatArray) -> float:
 
     Each class proportion follows a Beta(a, b) distribution, whose mean absolute deviation has a closed form.
     """
-    from scipy.special import betaln, xlogy  # slow to import and rarely needed
-
     totals = totals[totals > 0]
     a = alpha * totals / totals.mean()
     b = a.sum() - a

@@ -18,6 +18,8 @@ from testbed.spec.builtin_algorithms import resolve_algorithm_name
 from testbed.spec.parsing.diagnostics import format_unknown, quote
 from testbed.system.atomic_write import write_atomically
 from testbed.workload.datasets.registry import get_dataset_info
+lazy from testbed.commands.templates.schema import TITLE, build_schema
+lazy from testbed.spec.loader.experiment_name import read_name
 
 log = logging.getLogger(__name__)
 MAX_NAME_LENGTH = 30
@@ -171,8 +173,6 @@ def write_schema(file: Path) -> Path:
     Raises:
         TemplateError: If the file cannot be written, or has other contents.
     """
-    from testbed.commands.templates.schema import TITLE, build_schema
-
     try:
         if file.exists() and not (file.is_file() and f'"title": "{TITLE}"'.encode() in file.read_bytes()):
             raise TemplateError(f"{file} already exists and is not the schema; choose another name or move it")
@@ -219,8 +219,6 @@ def _guess_file(experiment: str) -> str:
 
 def _find_experiment(experiment: str) -> Path | None:
     """Return the results directory of an experiment, else its file, or None for a built-in one without results."""
-    from testbed.spec.loader.experiment_name import read_name
-
     path, name = Path(experiment), experiment
     if os.path.isdir(experiment):
         return path

@@ -5,6 +5,7 @@ from typing import Any
 
 from testbed.record.json_file import read_optional, write_optional
 from testbed.spec.pricing import Pricing
+lazy from testbed.spec.sections.prices import PricingKeys
 
 FILE = "prices.json"
 
@@ -24,7 +25,5 @@ def read_pricing(root: Path) -> Pricing:
 
 
 def _parse_pricing(stored: dict[str, Any]) -> Pricing:
-    from testbed.spec.sections.prices import PricingKeys
-
     given = {key: value for key, value in stored.items() if value is not None}
     return PricingKeys.model_validate(given).to_pricing()

@@ -6,13 +6,11 @@ These settings apply to all algorithms of an experiment, although each affects o
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+
+lazy import pandas as pd
 
 from testbed.spec.horizon import AVERAGE, CONSENSUS
 from testbed.spec.run import EQUAL, RunSpec
-
-if TYPE_CHECKING:
-    import pandas as pd
 
 MAX_HEADER_BYTES = 1000
 """Size up to which a message is taken to have no model, unless the models are as small."""
@@ -86,6 +84,4 @@ def _may_send_initial_model(run: RunSpec, run_dir: Path) -> bool:
 
 
 def _read_table(run_dir: Path, name: str) -> pd.DataFrame:
-    import pandas as pd  # guests import this module
-
     return pd.read_parquet(run_dir / f"{name}.parquet")

@@ -4,7 +4,13 @@ import re
 from collections.abc import Collection
 from pathlib import Path
 
+lazy import pandas as pd
+
 from testbed.record.annotations.selection import read_selection
+lazy from testbed.analysis.text.formatting import unescape_formula
+lazy from testbed.record.masked_files import has_credentials
+lazy from testbed.spec.loader.masked_settings import is_credential_label
+lazy from testbed.spec.loader.matrix import format_cell_name
 
 
 def find_axis_values(root: Path, names: Collection[str]) -> dict[str, dict[str, str]]:
@@ -25,9 +31,6 @@ def _split_name(name: str) -> dict[str, str]:
 
 def _mask_credentials(root: Path, configs: dict[str, dict[str, str]]) -> None:
     """Replace the labels that earlier versions took from credentials. Their positions in the file are not known."""
-    from testbed.record.masked_files import has_credentials
-    from testbed.spec.loader.masked_settings import is_credential_label
-
     numbers: dict[str, int] = {}
     for name in sorted(configs):
         for axis, label in configs[name].items():
@@ -46,11 +49,6 @@ def _read_axis_values(root: Path) -> dict[str, dict[str, str]]:
 
     The values are read from `sweep.csv`, because directory names are sanitised.
     """
-    import pandas as pd
-
-    from testbed.analysis.text.formatting import unescape_formula
-    from testbed.spec.loader.matrix import format_cell_name
-
     if not (root / "sweep.csv").is_file():
         return {}
     table = pd.read_csv(root / "sweep.csv", dtype=str, keep_default_na=False)

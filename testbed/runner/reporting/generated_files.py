@@ -15,6 +15,7 @@ from testbed.record.annotations import display_names, energy, pricing, tuned_ent
 from testbed.record.annotations.learning_rates import TRIALS_FILE
 from testbed.record.annotations.selection import describe_omitted, list_config_dirs
 from testbed.record.json_file import read_json, write_optional
+lazy from testbed.record.results import find_selected_keys
 
 log = logging.getLogger(__name__)
 RECORD_FILE = ".generated.json"
@@ -156,8 +157,6 @@ def _read_record(out_dir: Path) -> dict[str, dict[str, str]]:
 
 
 def _list_finished_runs(root: Path) -> list[Path]:
-    from testbed.record.results import find_selected_keys
-
     runs = []
     for directory in (root, *list_config_dirs(root)):
         runs += [directory / label / f"seed={seed}" for label, seed in sorted(find_selected_keys(directory))]

@@ -13,6 +13,8 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+lazy import matplotlib
+
 from testbed.analysis.outputs import Outputs
 from testbed.errors import IncompleteError, UserError
 from testbed.paths import PACKAGE, get_cache_dir
@@ -22,10 +24,9 @@ from testbed.record.provenance.environment import hash_package
 from testbed.record.run_dir import LOCK_FILE
 from testbed.runner.reporting.comparison import REPORT_FILE, DirectoryComparison, ExperimentComparison
 from testbed.system.atomic_write import write_atomically
+lazy from testbed.analysis.report.section import SectionBuilder
 
 if TYPE_CHECKING:
-    from testbed.analysis.report.section import SectionBuilder
-
     type ReportWriter = Callable[[DirectoryComparison, Sequence[SectionBuilder]], Iterable[Path]]
 
 LIBRARIES = ("matplotlib", "numpy", "pandas", "plotly")
@@ -89,8 +90,6 @@ def _hash_inputs(comparison: DirectoryComparison) -> str:
 
 def _describe_style() -> Iterator[object]:
     """Yield Matplotlib's settings, and the state of its list of fonts."""
-    import matplotlib
-
     settings = matplotlib.rcParams
     yield [settings[key] for key in settings if key not in ("backend", "font.family")]
     yield settings["font.family"][0]  # importing the figures appends fallbacks

@@ -3,15 +3,13 @@
 import shlex
 from decimal import Decimal
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from testbed.record.provenance.invocation import read_command
 from testbed.runner.run_command import sets_key
 from testbed.spec.sections.seeds import StoppingRule
-
-if TYPE_CHECKING:
-    from testbed.analysis.measures.summary import Summary
-    from testbed.analysis.sweep import SweepSummary
+lazy from testbed.analysis.measures.inference.ties import is_at_first_evaluation
+lazy from testbed.analysis.measures.summary import Summary
+lazy from testbed.analysis.sweep import SweepSummary
 
 REFINEMENT = 10
 """Factor by which the advice shortens the evaluation interval."""
@@ -23,8 +21,6 @@ MIN_ADVISED_SEEDS = 6
 
 def choose_interval(sweep: SweepSummary) -> str:
     """Return a shorter `evaluate_every` if the present one decided an answer, and else an empty string."""
-    from testbed.analysis.measures.inference.ties import is_at_first_evaluation
-
     intervals = []
     for _, summary in sweep.configs:
         if summary.unresolved and not summary.unfinished:

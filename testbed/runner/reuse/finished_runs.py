@@ -5,7 +5,6 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from testbed.analysis.algorithm_names import mark_derived
 from testbed.errors import UserError, skip_if_read_only
@@ -26,11 +25,12 @@ from testbed.spec.hidden_values import mask_hyperparameters
 from testbed.spec.run import AlgorithmConfig, RunSpec
 from testbed.usercode.confinement.execution import confine_user_code
 from testbed.usercode.inputs.loader_policy import POLICY
-
-if TYPE_CHECKING:
-    from testbed.record.results import Results
-    from testbed.spec.loader.experiment import Experiment
-    from testbed.spec.loader.sweep import Sweep
+lazy from testbed.analysis.text.tuning import list_outdated_settings
+lazy from testbed.engines.inputs import collect_user_inputs, describe_misread_outputs
+lazy from testbed.record.results import Results
+lazy from testbed.spec.loader.experiment import Experiment
+lazy from testbed.spec.loader.sweep import Sweep
+lazy from testbed.workload.datasets.registry import find_changed_data
 
 
 def list_expected_runs(experiment: Experiment) -> list[tuple[str, int]]:
@@ -118,8 +118,6 @@ def describe_edited_code(run_dir: RunDir, run: RunSpec, name: str, current: Prov
 
 def _list_misread_outputs(run: RunSpec, run_dir: RunDir) -> list[str]:
     """Return a warning if the version that produced a run scored or trained this model wrongly."""
-    from testbed.engines.inputs import describe_misread_outputs
-
     try:
         cause = describe_misread_outputs(run, read_json(run_dir.path / "env.json"))
     except UserError:  # the results stay readable, although the model is now refused
@@ -131,8 +129,6 @@ def _list_misread_outputs(run: RunSpec, run_dir: RunDir) -> list[str]:
 
 def _list_changed_data(runs: Sequence[RunSpec]) -> list[str]:
     """Return a warning if a loader's input has changed since its call, and the runs may have had other data."""
-    from testbed.workload.datasets.registry import find_changed_data
-
     changes = filter(None, map(find_changed_data, dict.fromkeys(run.workload.data for run in runs)))
     return [f"{Path(name).name} has changed since the data was loaded; run the experiment again" for name in changes]
 
@@ -142,9 +138,6 @@ def add_stale_warnings(records: Results, runs: Sequence[RunSpec] = ()) -> Result
 
     `runs` are the experiment's current specs. Without them, user files are looked up at their recorded paths.
     """
-    from testbed.analysis.text.tuning import list_outdated_settings
-    from testbed.engines.inputs import collect_user_inputs
-
     requested = {run.algorithm.label: run for run in runs}
     run_dirs = {str(run.algorithm): RunDir(Path(str(run.path))) for run in records.done.itertuples()}
     lines: list[str] = []

@@ -12,7 +12,6 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from testbed.errors import UserError
 from testbed.listing import format_count
@@ -37,9 +36,12 @@ from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
 from testbed.spec.user_files import build_manifest
 from testbed.usercode.inputs.variables import UNSET, hash_variables
-
-if TYPE_CHECKING:
-    from testbed.runner.executor import WorkItems
+lazy from testbed.engines.inputs import collect_user_inputs, describe_inputs, describe_misread_outputs
+lazy from testbed.engines.virtual.kernel.lookup import find_kernel
+lazy from testbed.engines.virtual.kernel.recipe import KernelError
+lazy from testbed.engines.virtual.kernel_choice import choose_kernel
+lazy from testbed.runner.executor import WorkItems
+lazy from testbed.workload.objective import DIVERGENCE_PATTERN
 
 log = logging.getLogger(__name__)
 
@@ -242,8 +244,6 @@ class _StalenessChecker:
 
     def _decide_by_user_changes(self, run: RunSpec, run_dir: RunDir, stored: Provenance) -> _Decision | None:
         """Repeat a run if its code, its inputs, their interpretation or the tuned settings changed; otherwise None."""
-        from testbed.engines.inputs import collect_user_inputs, describe_misread_outputs
-
         if run_dir.spec.has_other_exports(run):
             return _Decision(rerun=True, cause="an earlier version of the files that the Mininet script exports")
         environment = read_json(run_dir.path / "env.json")
@@ -301,8 +301,6 @@ def _hash_set_variables(run: RunSpec) -> Provenance:
 
 def _compute_current_provenance(run: RunSpec) -> Provenance:
     """Return the provenance that a run would have if it were executed now."""
-    from testbed.engines.inputs import describe_inputs
-
     metadata = collect_environment(_find_kernel_for(run), run.algorithm)
     return compute_provenance(run, metadata | describe_inputs(run))
 
@@ -311,17 +309,12 @@ def _find_kernel_for(run: RunSpec) -> Path | None:
     """Return the guest kernel that would execute a run, or None if it needs none or there is none."""
     if not ENGINES[run.engine].needs_kernel:
         return None
-    from testbed.engines.virtual.kernel_choice import choose_kernel
-
     kernel = find_current_kernel()
     return kernel and choose_kernel(kernel, run)
 
 
 def find_current_kernel() -> Path | None:
     """Return the guest kernel, or None if it is unavailable."""
-    from testbed.engines.virtual.kernel.lookup import find_kernel
-    from testbed.engines.virtual.kernel.recipe import KernelError
-
     with suppress(KernelError):  # reported later if the kernel is required
         return find_kernel()
     return None
@@ -350,8 +343,6 @@ def has_result(run_dir: RunDir) -> bool:
     """Return whether a trial finished or diverged. Both are valid results for its settings."""
     if run_dir.done or (reason := run_dir.failure) is None:
         return run_dir.done
-    from testbed.workload.objective import DIVERGENCE_PATTERN  # slow import
-
     return bool(DIVERGENCE_PATTERN.search(reason))
 
 

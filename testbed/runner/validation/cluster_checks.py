@@ -6,21 +6,18 @@ from testbed.runner.reuse.staleness import warn_once
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.system.slurm import SLURM, format_submission, list_node_cpus
+lazy from testbed.runner.cluster.validation import require_job, require_reproducible
 
 
 def check_job(address: str) -> None:
     """Raise UserError if a Slurm job's workers are requested outside a job."""
     if address == SLURM:
-        from testbed.runner.cluster.validation import require_job
-
         require_job()
 
 
 def check_cluster(address: str, runs: Sequence[RunSpec]) -> None:
     """Raise UserError if a cluster is requested for runs that it cannot reproduce, and warn if a job needs one."""
     if address:
-        from testbed.runner.cluster.validation import require_reproducible
-
         require_reproducible(address, runs)
         return
     num_nodes = len(list_node_cpus())

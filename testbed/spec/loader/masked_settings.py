@@ -12,6 +12,7 @@ from typing import Any
 from testbed.errors import UserError
 from testbed.spec.hidden_values import mask_assignments
 from testbed.usercode.credentials import MASK, is_credential, is_secret_setting
+lazy from testbed.spec.parsing.yaml_loader import parse_yaml
 
 HIDDEN_LABEL = "hidden-"
 """Start of the label of a credential on an axis of a matrix. Its position follows."""
@@ -54,8 +55,6 @@ def mask_override(setting: str) -> str:
     path, _, text = setting.partition("=")
     if "programs" not in setting and "algorithms" not in setting:
         return setting
-    from testbed.spec.parsing.yaml_loader import parse_yaml  # imports pydantic
-
     try:
         value = parse_yaml(text, "--set").value
     except UserError:

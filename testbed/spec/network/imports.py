@@ -26,6 +26,9 @@ from testbed.spec.parsing.mapping import UNIT, ColumnMapping
 from testbed.spec.parsing.paths import read_relative
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration, Rate
+lazy from testbed.spec.importers.tabular.columns import EXAMPLE_UNITS, convert
+lazy from testbed.spec.importers.tabular.timestamps import is_date_format
+lazy from testbed.spec.importers.traces.trace_times import TIME_UNITS
 
 
 class ImportKeys(Section):
@@ -55,10 +58,6 @@ class ImportKeys(Section):
     @field_validator("units")
     @classmethod
     def _check_units(cls, units: dict[str, str]) -> dict[str, str]:
-        from testbed.spec.importers.tabular.columns import EXAMPLE_UNITS, convert
-        from testbed.spec.importers.tabular.timestamps import is_date_format
-        from testbed.spec.importers.traces.trace_times import TIME_UNITS
-
         issues: list[Issue] = []
         choices = tuple(name for name in cls.quantities if name in EXAMPLE_UNITS)
         for name, unit in units.items():

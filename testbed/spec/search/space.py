@@ -6,6 +6,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain
 from typing import Any, NamedTuple
 
+lazy from scipy.stats.qmc import Sobol
+
 from testbed.api.search import Range, SearchSpace
 
 MAX_POINTS = 4096
@@ -48,8 +50,6 @@ def iter_indexed_points(
         dimensions: The dimension of the sequence that each setting takes.
         first: Indices to visit before the others.
     """
-    from scipy.stats.qmc import Sobol  # slow import
-
     rows = Sobol(max(dimensions, default=0) + 1, scramble=False).random(MAX_POINTS)[:, list(dimensions)].tolist()
     seen = set()
     for index in chain(first, range(1, MAX_POINTS)):

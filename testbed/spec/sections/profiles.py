@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Annotated, Any, Self
 
 from pydantic import Field, PlainValidator, model_validator
+lazy from scipy.optimize import nnls
 
 from testbed.spec.parsing.diagnostics import field_error, format_expected, quote, value_error
 from testbed.spec.parsing.section import Section
@@ -61,8 +62,6 @@ def fit_step_model(times: Mapping[int, float]) -> StepModel:
     The fit minimises squared relative errors, so all batch sizes have equal weight. With a single measurement, the base
     is set to 0.
     """
-    from scipy.optimize import nnls  # takes 0.3 s to import and is rarely needed
-
     if len(times) == 1:
         ((size, seconds),) = times.items()
         base, sample = 0.0, seconds / size

@@ -3,7 +3,6 @@
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from testbed.engines.preflight import require_kernel, require_workload
 from testbed.errors import UserError
@@ -19,9 +18,11 @@ from testbed.runner.tuner.tuning import apply_tuning
 from testbed.runner.validation.smoke_test import run_smoke_tests
 from testbed.spec.run import RunSpec
 from testbed.tools.calibrate.plan import build_probes, select_first_seed
-
-if TYPE_CHECKING:
-    from testbed.spec.loader.experiment import Experiment
+lazy from testbed.analysis.checks.simulation import format_sim_caveat
+lazy from testbed.analysis.figures.comparison import save_comparison
+lazy from testbed.engines.virtual.capacity import require_memory
+lazy from testbed.spec.loader.experiment import Experiment
+lazy from testbed.tools.calibrate.errors import compare_engines
 
 
 @dataclass(frozen=True)
@@ -39,7 +40,6 @@ class CalibrationResult:
 
 def calibrate(file: Path, results: Path, jobs: int | None, timeout: float, listener: Listener) -> CalibrationResult:
     """Run an experiment's first seed and the network probes on both engines, and compare their times."""
-    from testbed.engines.virtual.capacity import require_memory
     from testbed.workload.layout import get_model_bytes
 
     experiments = {engine: _read_tuned(file, engine, results) for engine in ("virtual", "sim")}
@@ -76,10 +76,7 @@ def _read_tuned(file: Path, engine: str, results: Path) -> tuple[Experiment, lis
 
 def _compare(results: Path, experiment: Experiment, virtual_name: str, num_failed: int) -> CalibrationResult:
     """Compare the two engines' records, store the result, and redraw the simulated figure."""
-    from testbed.analysis.checks.simulation import format_sim_caveat
-    from testbed.analysis.figures.comparison import save_comparison
     from testbed.record import load_results
-    from testbed.tools.calibrate.errors import compare_engines
 
     root = results / experiment.name
     runs = [(config.label, experiment.seeds[0]) for config in experiment.algorithms]

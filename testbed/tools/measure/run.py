@@ -14,6 +14,7 @@ from testbed.tools.measure.records import Measurements
 from testbed.tools.measure.request import Request
 from testbed.tools.measure.shell import MeasurementError
 from testbed.tools.measure.survey import Survey
+lazy from testbed.tools.measure.check import check_exchanges
 
 log = logging.getLogger(__name__)
 
@@ -45,8 +46,6 @@ def write_checked_network(request: Request, measurements: Measurements) -> None:
     Raises:
         IncompleteError: If the exchange cannot be emulated.
     """
-    from testbed.tools.measure.check import check_exchanges
-
     network = FittedNetwork(measurements, request.names)
     _write_network(request, network, ["Not checked against a real exchange."])
     echo("Emulating the exchange.")

@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass
 from multiprocessing import get_context
-from typing import TYPE_CHECKING
 
 import numpy as np
 
@@ -16,9 +15,7 @@ from testbed.compute.determinism import enable_determinism
 from testbed.spec.run import Workload
 from testbed.spec.sections.profiles import format_step_time
 from testbed.usercode.workload_calls import call_workload_code
-
-if TYPE_CHECKING:
-    from testbed.workload.objective import Objective
+lazy from testbed.workload.objective import Objective
 
 WARMUP_SECONDS = 0.5
 """Warm-up time, which absorbs page faults, kernel selection and CPU frequency scaling."""
@@ -73,8 +70,6 @@ def _measure_in_new_process(workload: Workload, sizes: Sequence[int], duration: 
 
 
 def _measure_steps(workload: Workload, sizes: Sequence[int], duration: float) -> dict[int, StepTiming]:
-    from testbed.workload.objective import Objective
-
     objective = Objective(workload, workers=1, seed=1)
     return {batch_size: _time_batch(objective, batch_size, duration) for batch_size in sizes}
 

@@ -8,6 +8,7 @@ from dataclasses import asdict, dataclass
 from multiprocessing import get_context
 
 import numpy as np
+lazy from scipy.fft import dctn, idctn
 
 from testbed.api import Vector, dequantise, quantise, sparse_mean, sparse_vector, top_k
 from testbed.compute.determinism import enable_determinism
@@ -72,7 +73,5 @@ def _run_low_rank(vector: Vector) -> object:
 
 
 def _run_dct(vector: Vector) -> object:
-    from scipy.fft import dctn, idctn
-
     coefficients = dctn(vector.reshape(-1, 64, 64), axes=(1, 2), norm="ortho")
     return idctn(_run_top_k(coefficients.ravel()).reshape(-1, 64, 64), axes=(1, 2), norm="ortho")

@@ -3,7 +3,6 @@
 import logging
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from testbed.errors import UserError, convert_write_errors
 from testbed.node.algorithm_loader import list_algorithm_names
@@ -25,11 +24,11 @@ from testbed.spec.parsing.encoding import read_text
 from testbed.spec.parsing.yaml_loader import Document, read_yaml
 from testbed.tools.studies.common import require_finished, shorten_path, write_markdown
 from testbed.tools.studies.subsets import build_subset
-
-if TYPE_CHECKING:
-    from testbed.runner.events import Listener
-    from testbed.spec.loader.sweep import Sweep
-    from testbed.tools.studies.leaderboard import RankEntry
+lazy from testbed.runner.events import Listener
+lazy from testbed.spec.loader.sweep import Sweep
+lazy from testbed.tools.studies.leaderboard import RankEntry, compute_ranks, read_reference_times
+lazy from testbed.tools.studies.pages.atlas import TITLE, render_atlas
+lazy from testbed.tools.studies.profile_figure import plot_performance_profile
 
 log = logging.getLogger(__name__)
 PUBLISHED_NETWORKS = ("LAN with stragglers", "slow WAN", "moving slow link")
@@ -48,8 +47,6 @@ def add_to_atlas(
     Raises:
         UserError: If the algorithm or the baseline is invalid, or no run finishes.
     """
-    from testbed.tools.studies.leaderboard import compute_ranks, read_reference_times
-
     file = find_builtin_experiment(file) or file
     suite, table = _read_suite(file, None, only), file.with_suffix(".csv")
     if not table.is_file():
@@ -112,8 +109,6 @@ def write_atlas(file: Path, results: Path, page: Path, engine: str | None = None
         UserError: If runs are missing.
     """
     from testbed.analysis.figures.comparison import save_figure
-    from testbed.tools.studies.pages.atlas import TITLE, render_atlas
-    from testbed.tools.studies.profile_figure import plot_performance_profile
 
     suite, display_path = open_results(_read_suite(file, engine, only), results), shorten_path(file)
     sweep, figure_file = require_finished(display_path, suite, results, engine)

@@ -4,7 +4,6 @@ import logging
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from testbed.errors import UserError
 from testbed.record.symlinks import check_paths
@@ -13,13 +12,13 @@ from testbed.spec.metric import METRICS
 from testbed.spec.parsing.diagnostics import format_unknown
 from testbed.tools.studies.claim_schema import read_claims
 from testbed.tools.studies.common import SIM_ENGINE, shorten_path, summarise_study, write_markdown
-
-if TYPE_CHECKING:
-    from testbed.analysis.measures.summary import Summary
-    from testbed.spec.loader.experiment import Experiment
-    from testbed.spec.loader.sweep import Sweep
-    from testbed.tools.studies.claim_schema import Claim, QualityClaim
-    from testbed.tools.studies.pages.claims import ClaimResult, StudySummary
+lazy from testbed.analysis.measures.summary import Summary
+lazy from testbed.spec.loader.experiment import Experiment
+lazy from testbed.spec.loader.sweep import Sweep
+lazy from testbed.tools.studies.claim_schema import Claim, QualityClaim
+lazy from testbed.tools.studies.pages import claims as markdown
+lazy from testbed.tools.studies.pages.claim_grid import combine_verdicts, evaluate_grid, render_grid_claim
+lazy from testbed.tools.studies.pages.claims import ClaimResult, StudySummary
 
 TITLE = "# Reproduction of published claims\n"
 log = logging.getLogger(__name__)
@@ -36,9 +35,6 @@ class ClaimsResult:
 
 def evaluate_claims(file: Path, results: Path, engine: str | None = None) -> ClaimsResult:
     """Evaluate a claims file and write a Markdown page of the same name to the results directory."""
-    from testbed.tools.studies.pages import claims as markdown
-    from testbed.tools.studies.pages.claim_grid import combine_verdicts, evaluate_grid, render_grid_claim
-
     claims, name = read_claims(file), file.stem
     if engine:  # the explanations apply only to the original engine
         claims, name = claims.strip_explanations(), f"{name}-{engine}"

@@ -5,7 +5,6 @@ import math
 import shlex
 from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from testbed.errors import UserError, convert_write_errors
 from testbed.paths import PROJECT
@@ -18,10 +17,9 @@ from testbed.runner.tuner.tuning import apply_tuning, list_trials
 from testbed.runner.validation.scale_check import update_scale_errors
 from testbed.spec.spec_yaml import write_spec_yaml
 from testbed.system.atomic_write import write_atomically
-
-if TYPE_CHECKING:
-    from testbed.spec.loader.sweep import Sweep
-    from testbed.tools.studies.pages.claims import StudySummary
+lazy from testbed.analysis.comparison import summarise_sweep
+lazy from testbed.spec.loader.sweep import Sweep
+lazy from testbed.tools.studies.pages.claims import StudySummary
 
 SIM_ENGINE = "sim"
 """Engine whose rankings are compared with emulation, and whose results serve as a fallback."""
@@ -61,9 +59,6 @@ def summarise_study(file: Path, sweep: Sweep, results: Path, engine: str | None,
     Raises:
         UserError: If runs are unfinished or have different settings.
     """
-    from testbed.analysis.comparison import summarise_sweep
-    from testbed.tools.studies.pages.claims import StudySummary
-
     trials = list_trials(sweep, results)
     sweep, figure = require_finished(file, sweep, results, engine)
     reports = [read_report(RunDir.for_run(results, run).path / FILE) for run in (*sweep.runs, *trials)]

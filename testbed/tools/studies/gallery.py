@@ -4,15 +4,13 @@ import re
 from collections.abc import Sequence
 from itertools import takewhile
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from testbed.analysis.text.formatting import escape_markdown
 from testbed.errors import UserError
 from testbed.runner.loading import read_experiment
 from testbed.tools.studies.common import SIM_ENGINE, shorten_path, summarise_study, write_markdown
-
-if TYPE_CHECKING:
-    from testbed.tools.studies.pages.claims import StudySummary
+lazy from testbed.tools.studies.pages.claims import StudySummary
+lazy from testbed.tools.studies.pages.gallery import render_gallery_section
 
 TITLE = "# Gallery\n"
 INTRODUCTION = """\
@@ -29,8 +27,6 @@ def write_gallery(files: Sequence[Path], results: Path, page: Path, engine: str 
     Raises:
         UserError: If an experiment has no complete results.
     """
-    from testbed.tools.studies.pages.gallery import render_gallery_section
-
     figures: dict[str, Path] = {}
     sections = _read_sections(page)
     for file in files:

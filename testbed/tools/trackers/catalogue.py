@@ -8,6 +8,7 @@ from pathlib import Path
 
 from testbed.errors import UserError
 from testbed.tools.trackers.tracked_run import TrackedRun
+lazy from testbed.system.dependencies import format_install_command
 
 
 @dataclass(frozen=True)
@@ -25,8 +26,6 @@ class Tracker:
     def require_packages(self) -> None:
         """Raise UserError if a package is missing."""
         if any(find_spec(package) is None for package in self.packages):
-            from testbed.system.dependencies import format_install_command
-
             command = format_install_command(self.requirement)
             raise UserError(f"--to {self.name} needs {self.requirement}; install it with: {command}")
 

@@ -6,12 +6,12 @@ axes show samples and virtual time.
 
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
+
+lazy from matplotlib.image import imread
+lazy from torch.utils.tensorboard import SummaryWriter
+lazy from torch.utils.tensorboard.summary import hparams
 
 from testbed.tools.trackers.tracked_run import TrackedRun, list_curves
-
-if TYPE_CHECKING:
-    from torch.utils.tensorboard import SummaryWriter
 
 
 def write(runs: Sequence[TrackedRun], out_dir: Path) -> None:
@@ -25,8 +25,6 @@ def write(runs: Sequence[TrackedRun], out_dir: Path) -> None:
 
 
 def _write_run(run: TrackedRun, out_dir: Path) -> None:
-    from torch.utils.tensorboard.summary import hparams
-
     with _open_writer(out_dir) as writer:
         for name in list_curves(run.curve):
             for point in run.curve.to_dict("records"):
@@ -42,15 +40,11 @@ def _write_run(run: TrackedRun, out_dir: Path) -> None:
 
 
 def _write_figure(figure: Path, out_dir: Path, timestamp: float) -> None:
-    from matplotlib.image import imread
-
     with _open_writer(out_dir) as writer:
         writer.add_image("comparison", imread(figure), 0, timestamp, dataformats="HWC")
 
 
 def _open_writer(out_dir: Path) -> SummaryWriter:
-    from torch.utils.tensorboard import SummaryWriter
-
     for old_file in out_dir.glob("events.out.tfevents.*"):
         old_file.unlink()
     return SummaryWriter(str(out_dir))

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 import numpy as np
 import numpy.typing as npt
+lazy import networkx as nx
 
 from testbed.analysis.figures.drawing.point_labels import Points
 from testbed.analysis.text.environment import choose_rate_unit, format_range
@@ -53,8 +54,6 @@ def compute_layout(network: Network) -> Points:
         angles = (math.pi / 2 - math.pi * (2 * index - 1) / len(outer) for index in range(len(outer)))
         circle = {name: (round(math.cos(a), 9), round(math.sin(a), 9)) for name, a in zip(outer, angles, strict=True)}
         return circle | dict.fromkeys(centre, (0.0, 0.0))
-    import networkx as nx  # slow to import
-
     graph: nx.Graph[str] = nx.Graph()
     graph.add_nodes_from(names)
     graph.add_edges_from((link.a, link.b) for link in network.links)

@@ -18,6 +18,7 @@ from matplotlib.colors import Colormap, LinearSegmentedColormap, Normalize
 from matplotlib.figure import Figure, SubFigure
 from matplotlib.patches import Patch
 from matplotlib.ticker import Formatter
+lazy from IPython.display import publish_display_data
 
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.figures.drawing.inline import InlineFigure
@@ -70,8 +71,6 @@ class PaperFigure(InlineFigure):
 
     def _ipython_display_(self) -> None:
         """Display the figure in a notebook, below its short caption."""
-        from IPython.display import publish_display_data
-
         outputs: list[dict[str, str]] = []
         if self.short_caption:
             outputs.append({"text/plain": self.short_caption, "text/html": f"<p>{html.escape(self.short_caption)}</p>"})

@@ -15,6 +15,9 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
+lazy import openpyxl
+lazy import pyarrow as pa
+
 from testbed.listing import format_names
 from testbed.spec.parsing.diagnostics import quote
 from testbed.spec.parsing.encoding import decode_text, file_error
@@ -68,7 +71,6 @@ def read_cells(path: Path, *, errors: str = "strict", percentages: bool = False)
 
 
 def _read_parquet(path: Path, data: bytes) -> Any:
-    import pyarrow as pa
     import pyarrow.parquet as pq
 
     try:
@@ -80,7 +82,6 @@ def _read_parquet(path: Path, data: bytes) -> Any:
 
 def _read_worksheet(path: Path, data: bytes, percentages: bool) -> list[list[Any]]:
     """Return the rows of the only visible worksheet that has numbers."""
-    import openpyxl
 
     def get_value(cell: Any) -> Any:
         if percentages and type(cell.value) in (int, float) and cell.number_format.endswith("%"):

@@ -6,6 +6,8 @@ from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 
+lazy import pandas as pd
+
 DAY = 86_400
 DATE_ORDERS = ("day first", "month first")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -111,8 +113,6 @@ def _parse_date(text: str, day_first: bool) -> Decimal | None:
 
 
 def _parse_with_pandas(text: str) -> Decimal | None:
-    import pandas as pd  # slow to import
-
     try:
         with warnings.catch_warnings(action="ignore"):
             return _to_seconds(pd.Timestamp(re.sub(r" (?![AP]M\b)[A-Z]{2,3}T\b", "", text)).to_pydatetime())
