@@ -47,7 +47,8 @@ def _bootstrap(daemon: Daemon, folder: Path) -> None:
     result = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=600, check=False)
     if result.returncode:
         raise BaseImageError(f"mmdebstrap could not build {NAME}: {result.stderr.strip()}")
-    imported = daemon.docker("import", str(archive), NAME)
+    settings = "ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", f"ENV PIP_CERT={CERTIFICATES}"
+    imported = daemon.docker("import", *(f"--change={setting}" for setting in settings), str(archive), NAME)
     if imported.returncode:
         raise BaseImageError(f"docker could not import {NAME}: {imported.stderr.strip()}")
 
