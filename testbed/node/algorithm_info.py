@@ -19,7 +19,7 @@ from testbed.spec.catalogue import is_path
 from testbed.spec.parsing.diagnostics import format_unknown
 from testbed.spec.run import AlgorithmConfig
 from testbed.spec.sections.algorithms import suggest_algorithm
-from testbed.spec.serialisation import serialise
+from testbed.spec.serialisation import read_hints, serialise
 from testbed.usercode.confinement.execution import confine_user_code
 
 _OPERATORS = {"gt": ">", "ge": ">=", "lt": "<", "le": "<=", "multiple_of": "multiple of", "min_length": "length >=",
@@ -123,7 +123,7 @@ def _describe(name: str, config: AlgorithmConfig) -> AlgorithmDescription:
 
 
 def _describe_hyperparameters(hparams_cls: Any) -> Iterable[HyperparameterInfo]:
-    hints, field_docs = typing.get_type_hints(hparams_cls, include_extras=True), read_field_docs(hparams_cls)
+    hints, field_docs = read_hints(hparams_cls), read_field_docs(hparams_cls)
     for field in sorted(dataclasses.fields(hparams_cls), key=lambda field: bool(field.kw_only)):  # shared options last
         if not field.init:
             continue

@@ -35,6 +35,22 @@ def serialise(value: Any) -> Any:
     return value
 
 
+def read_hints(cls: Any) -> dict[str, Any]:
+    """Return the field types of a class with their constraints, and with `type` aliases replaced by their values."""
+    return {name: _expand(hint, {}) for name, hint in typing.get_type_hints(cls, include_extras=True).items()}
+
+
+def _expand(hint: Any, variables: dict[Any, Any], outer: tuple[Any, ...] = ()) -> Any:
+    """Substitute the aliases and type variables in a type. An alias that occurs within itself is kept there."""
+    if isinstance(hint, typing.TypeVar):
+        return variables.get(hint, hint)
+    origin, args = typing.get_origin(hint) or hint, typing.get_args(hint)
+    expanded = tuple(_expand(arg, variables, outer) for arg in args)
+    if isinstance(origin, typing.TypeAliasType) and origin not in outer:
+        return _expand(origin.__value__, dict(zip(origin.__type_params__, expanded, strict=False)), (*outer, origin))
+    return hint if expanded == args else origin[expanded]
+
+
 def deserialise(hint: Any, value: Any) -> Any:
     """Invert `serialise` for a type built from dataclasses, collections, optionals and scalars.
 
@@ -49,6 +65,8 @@ def deserialise(hint: Any, value: Any) -> Any:
     if value is None and isinstance(hint, types.UnionType):
         return None
     origin, args = typing.get_origin(hint) or hint, typing.get_args(hint)
+    if isinstance(origin, typing.TypeAliasType):  # a recursive one
+        return deserialise(_expand(hint, {}), value)
     if origin is typing.Annotated:
         return deserialise(args[0], value)
     if origin in (typing.Union, types.UnionType):
@@ -79,11 +97,12 @@ def _get_field_names(obj: Any) -> dict[str, str]:
 @cache
 def _get_hints(hint: Any) -> dict[str, Any]:
     """Return the field types of a dataclass. Uncached, this would take a third of the deserialisation time."""
-    return typing.get_type_hints(hint)
+    return read_hints(hint)
 
 
 def _from_union(hints: list[Any], value: Any) -> Any:
     if len(hints) > 1 and isinstance(value, list):
+        hints = [typing.get_args(hint)[0] if typing.get_origin(hint) is typing.Annotated else hint for hint in hints]
         hints = [hint for hint in hints if (typing.get_origin(hint) or hint) in _COLLECTIONS]
     return deserialise(hints[0], value) if len(hints) == 1 else value
 
