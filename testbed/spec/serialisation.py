@@ -28,7 +28,7 @@ def serialise(value: Any) -> Any:
         return [serialise(item) for item in value]
     if isinstance(value, (set, frozenset)):
         return [serialise(item) for item in sorted(value, key=repr)]  # set iteration order is not reproducible
-    if isinstance(value, dict):
+    if isinstance(value, (dict, frozendict)):
         return {key: serialise(item) for key, item in value.items()}
     if isinstance(value, float):  # YAML cannot represent a subclass
         return float(value)
@@ -73,8 +73,8 @@ def deserialise(hint: Any, value: Any) -> Any:
         return None if value is None else _from_union([a for a in args if a is not type(None)], value)
     if origin in _COLLECTIONS:
         return origin(deserialise(k, v) for k, v in zip(_get_item_types(origin, args, len(value)), value, strict=True))
-    if origin is dict and args:
-        return {key: deserialise(args[1], item) for key, item in value.items()}
+    if origin is frozendict or (origin is dict and args):
+        return origin({key: deserialise(args[1] if args else Any, item) for key, item in value.items()})
     return float(value) if hint is float and value is not None else value
 
 

@@ -32,7 +32,7 @@ class WireNames:
 def _substitute(value: Any, names: Mapping[str, str]) -> Any:
     if isinstance(value, str):
         return names.get(value, value)
-    if isinstance(value, dict):
+    if isinstance(value, dict | frozendict):
         return {names.get(key, key): _substitute(item, names) for key, item in value.items()}
     if isinstance(value, list | tuple):
         return [_substitute(item, names) for item in value]

@@ -52,7 +52,7 @@ def _normalise_items(key: str, items: list[Any] | dict[str, Any], kinds: list[An
         arguments = [argument for argument in get_args(kind) if argument is not Ellipsis]
         if not arguments:
             continue
-        if isinstance(items, dict) and get_origin(kind) is dict:
+        if isinstance(items, dict) and get_origin(kind) in (dict, frozendict):
             return {name: normalise_value(key, item, arguments[1]) for name, item in items.items()}
         is_uniform = all(argument == arguments[0] for argument in arguments)
         if isinstance(items, list) and get_origin(kind) in (list, tuple, set, frozenset) and is_uniform:

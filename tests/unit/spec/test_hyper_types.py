@@ -35,3 +35,13 @@ def test_aliases_are_parsed_like_their_values():
 def test_aliases_are_described_like_their_values():
     rate, mode, *_ = _describe_hyperparameters(Aliased)
     assert (rate.type, rate.constraints, mode.type) == ("float", ("> 0",), '"fast" | "slow"')
+
+
+def test_frozendict_is_set_by_a_mapping():
+    @dataclass(frozen=True)
+    class Hyper:
+        sizes: frozendict[str, int] = frozendict(a=1)
+
+    stored = validate_hparams(Hyper, {"sizes": {"b": "2k"}})
+    assert type(stored["sizes"]) is dict
+    assert repr(deserialise(Hyper, stored).sizes) == repr(frozendict(b=2000))
