@@ -1,4 +1,4 @@
-"""The source of a class or function, and the values of the variables of the functions that enclose it."""
+"""The source of a class, function or type alias, and the values of the variables of the functions that enclose it."""
 
 import ast
 import builtins
@@ -11,11 +11,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 from textwrap import dedent
 from types import FunctionType
-from typing import Any
+from typing import Any, TypeAliasType
 
-Definition = type | FunctionType
+Definition = type | FunctionType | TypeAliasType
 _FunctionNode = ast.FunctionDef | ast.AsyncFunctionDef
-_DefinitionNode = ast.ClassDef | _FunctionNode
+_DefinitionNode = ast.ClassDef | _FunctionNode | ast.TypeAlias
 
 
 @dataclass(frozen=True)
@@ -26,6 +26,11 @@ class DefinitionSource:
     node: _DefinitionNode
     enclosing: tuple[_FunctionNode, ...]
     """The functions inside which it was defined."""
+
+    @property
+    def name(self) -> str:
+        """The name that the definition binds."""
+        return _get_name(self.node)
 
     def list_enclosing_names(self) -> set[str]:
         """Return the local variables of the enclosing functions, which hide globals of the same name."""
@@ -45,11 +50,26 @@ class DefinitionSource:
         """Return the statement with which an enclosing function imports a name, or an empty string."""
         for function in self.enclosing:
             for statement in function.body:
-                if isinstance(statement, (ast.Import, ast.ImportFrom)):
-                    bound = [alias.asname or alias.name.partition(".")[0] for alias in statement.names]
-                    if name in bound:
-                        return ast.unparse(statement)
+                if isinstance(statement, ast.Import | ast.ImportFrom) and name in map(_get_bound_name, statement.names):
+                    return ast.unparse(statement)
         return ""
+
+
+def find_lazy_imports(name: str, owner: Definition) -> list[str]:
+    """Return statements that bind a global as the imports around a definition do, without loading anything."""
+    statements = []
+    for text in list_surrounding_texts(owner):
+        with suppress(SyntaxError, ValueError):
+            for node in ast.walk(ast.parse(text)):
+                if isinstance(node, (ast.Import, ast.ImportFrom)):
+                    node.names = [alias for alias in node.names if _get_bound_name(alias) == name]
+                    if node.names:
+                        statements.append("lazy " + ast.unparse(node).removeprefix("lazy "))
+    return statements
+
+
+def _get_bound_name(alias: ast.alias) -> str:
+    return alias.asname or alias.name.partition(".")[0]
 
 
 def find_source(value: Definition) -> DefinitionSource | None:
@@ -59,15 +79,20 @@ def find_source(value: Definition) -> DefinitionSource | None:
         with suppress(SyntaxError, ValueError):
             for nodes in _iter_definitions(ast.parse(text), ()):
                 node = nodes[-1]
-                first = min([node.lineno, *(decorator.lineno for decorator in node.decorator_list)])
+                first = min(item.lineno for item in (node, *getattr(node, "decorator_list", ())))
                 last = node.end_lineno or first
-                if [item.name for item in nodes] == path and (line is None or first <= line <= last):
+                if list(map(_get_name, nodes)) == path and (line is None or first <= line <= last):
                     source = dedent("\n".join(text.split("\n")[first - 1 : last])).rstrip()
-                    if source.startswith((" ", "\t")):  # a line of a string or comment is not indented
+                    # A line of a string or comment may not be indented, and an alias may share its line.
+                    if source.startswith((" ", "\t")) or isinstance(node, ast.TypeAlias):
                         source = ast.unparse(node)
-                    functions = tuple(item for item in nodes[:-1] if not isinstance(item, ast.ClassDef))
+                    functions = tuple(item for item in nodes[:-1] if isinstance(item, _FunctionNode))
                     return DefinitionSource(source, node, functions)
     return None
+
+
+def _get_name(node: _DefinitionNode) -> str:
+    return node.name.id if isinstance(node, ast.TypeAlias) else node.name
 
 
 def _iter_candidate_texts(value: Definition) -> Iterator[tuple[str, int | None]]:
@@ -75,8 +100,9 @@ def _iter_candidate_texts(value: Definition) -> Iterator[tuple[str, int | None]]
     for function in _iter_functions(value):
         code = function.__code__
         yield "".join(linecache.getlines(code.co_filename, function.__globals__)), code.co_firstlineno
-    with suppress(OSError, TypeError):
-        yield "".join(inspect.findsource(value)[0]), None
+    if not isinstance(value, TypeAliasType):
+        with suppress(OSError, TypeError):
+            yield "".join(inspect.findsource(value)[0]), None
     # Nothing links a class without methods to its notebook cell.
     for cell in _iter_cells():
         yield cell, None
@@ -115,6 +141,10 @@ def _iter_definitions(parent: ast.AST, outer: tuple[_DefinitionNode, ...]) -> It
 
 def _iter_functions(value: Definition) -> Iterator[FunctionType]:
     """Yield a function without its decorators, or the functions that the body of a class defines."""
+    if isinstance(value, TypeAliasType):
+        if isinstance(value.evaluate_value, FunctionType):  # unless it was made by a call
+            yield value.evaluate_value
+        return
     if not isinstance(value, type):
         yield inspect.unwrap(value)
         return

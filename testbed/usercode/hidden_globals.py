@@ -46,7 +46,25 @@ def restore_global(name: str, digest: str, expression: str = "") -> Any:
     if variable not in os.environ:
         hint = f"give {expression} its earlier value" if expression else "run the experiment from Python"
         raise LookupError(f"{name} came from the environment, so its value was not saved; {hint}")
-    return ast.literal_eval(os.environ[variable])
+    return parse_literal(os.environ[variable])
+
+
+def parse_literal(text: str) -> Any:
+    """Like `ast.literal_eval`, but also accept frozendicts."""
+
+    def evaluate(node: ast.expr | None) -> Any:
+        match node:
+            case ast.Call(ast.Name("frozendict"), arguments, []):
+                return frozendict(*map(evaluate, arguments))
+            case ast.Dict(keys, values):
+                return dict(zip(map(evaluate, keys), map(evaluate, values), strict=True))
+            case ast.List(items):
+                return list(map(evaluate, items))
+            case ast.Tuple(items):
+                return tuple(map(evaluate, items))
+        return ast.literal_eval(node or "")
+
+    return evaluate(ast.parse(text, mode="eval").body)
 
 
 def _name_variable(digest: str) -> str:
@@ -71,7 +89,7 @@ def iter_texts(value: Any) -> Iterator[str]:
     """Yield the strings and bytes in a literal, except the keys of dicts."""
     if isinstance(value, (str, bytes)):
         yield os.fsdecode(value)
-    elif isinstance(value, dict):
+    elif isinstance(value, (dict, frozendict)):
         yield from iter_texts(list(value.values()))
     elif isinstance(value, (list, tuple, set)):
         for item in value:
@@ -88,7 +106,7 @@ def list_private_values() -> list[str]:
     values = list(PRIVATE_VALUES)
     for name, value in os.environ.items():
         if name.startswith(PREFIX):
-            values += iter_texts(ast.literal_eval(value))
+            values += iter_texts(parse_literal(value))
         elif is_credential(name, value):
             values.append(value)
     return values

@@ -1,5 +1,7 @@
-"""Tests for the export of definitions that depend on the variables of a function."""
+"""Tests for the export of definitions with the variables that they depend on."""
 
+import subprocess
+import sys
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -10,6 +12,7 @@ from testbed.errors import UserError
 from testbed.node.algorithm_loader import load_algorithm_file
 from testbed.usercode.export import export_definition
 from testbed.usercode.loader import load_function
+from tests.support.timeout import TIMEOUT
 
 steps = 5
 
@@ -77,3 +80,65 @@ def test_refuses_two_variables_of_one_name():
 
     with pytest.raises(UserError, match="two variables named steps"):
         export_definition(build)
+
+
+def export_script(tmp_path, source):
+    """Return the reference that a script gets for its function `build`."""
+    script = tmp_path / "script.py"
+    script.write_text(f"{source}\nfrom testbed.usercode.export import *\nprint(export_definition(build))")
+    return subprocess.check_output([sys.executable, script], text=True, timeout=TIMEOUT).strip()
+
+
+def test_lazy_imports_are_kept_whether_or_not_they_were_used(tmp_path):
+    source = """
+lazy import math, not_installed
+lazy from operator import neg
+def build(plot=False):
+    return not_installed.plot() if plot else neg(math.floor(2.5))
+"""
+    reference = export_script(tmp_path, source)
+    assert load_function(reference)() == -2
+    with pytest.raises(ImportError, match="not_installed"):
+        load_function(reference)(plot=True)
+    assert export_script(tmp_path, source + "build()") == reference
+
+
+type Tree[T] = list[Tree[T]] | T
+
+
+def test_type_aliases_are_copied():
+    number = float
+    type Rate = number
+
+    def build(tree: Tree[int] = 0):
+        return Rate.__value__
+
+    assert load_function(export_definition(build))() is float
+
+
+class Shape:
+    def to_square(self) -> Square: ...
+
+
+class Square(Shape): ...
+
+
+def test_subclass_follows_the_base_that_mentions_it():
+    def build():
+        return Shape.__name__
+
+    assert load_function(export_definition(build))() == "Shape"
+
+
+def test_frozendict_is_copied_without_its_secrets(tmp_path, monkeypatch):
+    monkeypatch.setenv("HUB_TOKEN", "hf_0123456789abcdef")
+    source = """
+import os
+SIZES = [frozendict(a=(1, frozendict()))]
+LOGIN = frozendict(token=os.environ["HUB_TOKEN"])
+def build():
+    return SIZES, LOGIN
+"""
+    text = Path(export_script(tmp_path, source).rpartition(":")[0]).read_text()
+    assert "SIZES = [frozendict({'a': (1, frozendict())})]" in text
+    assert "hf_0123456789abcdef" not in text
