@@ -1,5 +1,6 @@
 """Tests for experiments defined in Python, and for the export of their classes and functions."""
 
+import inspect
 import subprocess
 import sys
 from dataclasses import astuple
@@ -211,3 +212,12 @@ def test_script_works_without_main_guard(tmp_path: Path) -> None:
         tb.load(tmp_path / "idea-sim")
     loaded = tb.load(tmp_path / "results" / "idea-sim")
     assert loaded.answer in result.stdout and set(loaded.runs["state"]) == {"done"}
+
+
+@pytest.mark.parametrize("name", ["Experiment", "Results", "WhatIf"])
+def test_public_signatures_can_be_inspected(name):
+    cls = getattr(tb, name)
+    inspect.signature(cls)
+    for key, member in inspect.getmembers(cls, lambda item: inspect.isfunction(item) or isinstance(item, property)):
+        if not key.startswith("_"):
+            inspect.signature(getattr(member, "fget", member))
