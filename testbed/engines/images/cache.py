@@ -8,14 +8,13 @@ import hashlib
 import os
 import re
 import shutil
-import subprocess
 import tarfile
-import tempfile
 import zlib
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO
+lazy from compression import zstd  # some builds of Python lack it
 
 from testbed.engines.images.archive import ImageArchive
 from testbed.engines.images.errors import ImageError
@@ -58,7 +57,7 @@ def unpack(image: ImageArchive, name: str, progress: ProgressCallback) -> None:
             staging.mkdir()
             _apply_layers(image, staging, progress)
             staging.rename(root)
-        except (OSError, EOFError, zlib.error, tarfile.TarError) as error:
+        except (OSError, EOFError, zlib.error, zstd.ZstdError, tarfile.TarError) as error:
             raise ImageError(f"cannot unpack {name} to {get_images_dir()}: {error}") from None
         finally:
             shutil.rmtree(staging, ignore_errors=True)
@@ -118,20 +117,7 @@ def _decompress(file: IO[bytes]) -> Iterator[Readable]:
         with gzip.open(file) as stream:
             yield stream
     elif ZSTD_MAGIC.match(magic):
-        with _decompress_zstd(file) as content:
-            yield content
+        with zstd.open(file) as stream:
+            yield stream
     else:
         yield file
-
-
-@contextmanager
-def _decompress_zstd(file: IO[bytes]) -> Iterator[Readable]:
-    """Decompress with the `zstd` program, since the standard library lacks support for the format."""
-    if shutil.which("zstd") is None:
-        raise tarfile.CompressionError("a layer is zstd-compressed, but zstd was not found; install zstd")
-    with tempfile.TemporaryFile(dir=get_images_dir()) as copy:  # the layer may be embedded in a larger archive
-        shutil.copyfileobj(file, copy, CHUNK_SIZE)
-        copy.seek(0)
-        with subprocess.Popen(["zstd", "--decompress", "--stdout"], stdin=copy, stdout=subprocess.PIPE) as process:
-            assert process.stdout is not None
-            yield process.stdout

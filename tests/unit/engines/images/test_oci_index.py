@@ -3,15 +3,13 @@
 import gzip
 import hashlib
 import json
-import shutil
-import subprocess
+from compression import zstd
 
 import pytest
 
 from testbed.engines.images.errors import ImageError
 from testbed.engines.images.image import prepare_image
 from tests.support.image_archive import build_layer
-from tests.support.timeout import TIMEOUT
 
 TYPE = "application/vnd.oci.image."
 
@@ -76,10 +74,11 @@ def test_layer_may_have_a_sha512_digest(layout):
     assert layout.load([layout.add_image("a", algorithm="sha512")]) == ["a"]
 
 
-@pytest.mark.skipif(shutil.which("zstd") is None, reason="requires zstd")
 @pytest.mark.parametrize("prefix", [b"", b"\x50\x2a\x4d\x18\x04\0\0\0meta", b"\x5f\x2a\x4d\x18\0\0\0\0"])
-def test_zstd_layer_may_start_with_a_skippable_frame(layout, prefix):
+def test_zstd_layer_may_start_with_a_skippable_frame(layout, prefix, monkeypatch):
+    monkeypatch.setenv("PATH", "")  # no zstd program is needed
+
     def compress(layer):
-        return prefix + subprocess.check_output(["zstd", "--stdout"], input=layer, timeout=TIMEOUT)
+        return prefix + zstd.compress(layer)
 
     assert layout.load([layout.add_image("a", compress)]) == ["a"]
