@@ -231,7 +231,7 @@ class _Pages:
         root = self._index.root
         try:
             resolved = (root / path.strip("/")).resolve(strict=True)
-        except OSError, ValueError, RuntimeError:  # RuntimeError: symlink loop
+        except OSError, ValueError:
             raise HTTPException(404) from None
         if not resolved.is_relative_to(root) or any(part.startswith(".") for part in resolved.relative_to(root).parts):
             raise HTTPException(404)

@@ -321,6 +321,7 @@ def test_invalid_keys(keys: dict[str, Any], message: str) -> None:
         ("import os\nos._exit(3)", "Python ended while the topology was read (exit code 3)"),
         ("print 'hello'", "topo.py:6: syntax error: Missing parentheses in call to 'print'; the file looks like"),
         ("xrange(3)", "if the file is for Python 2"),
+        ("try: pass\nexcept KeyError, OSError as error: pass", "when using 'as'; fix it"),
         ("def f(:", "topo.py:6: syntax error"),
         ("import helpers", "topo.py:6: no module named helpers"),
         ("def f(): Mininet().addHost('h1')", "the script adds nodes to a Mininet object"),
