@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.api import Algorithm
+from testbed.api import Algorithm, Seconds, Vector
 from testbed.errors import UserError
 from testbed.node.algorithm_loader import load_algorithm_file
 from testbed.usercode.export import export_definition
@@ -142,3 +142,10 @@ def build():
     text = Path(export_script(tmp_path, source).rpartition(":")[0]).read_text()
     assert "SIZES = [frozendict({'a': (1, frozendict())})]" in text
     assert "hf_0123456789abcdef" not in text
+
+
+def test_types_of_the_api_are_imported():
+    def build(model: Vector | None = None):
+        return Seconds
+
+    assert load_function(export_definition(build))() is Seconds
