@@ -57,15 +57,24 @@ class DefinitionSource:
 
 def find_lazy_imports(name: str, owner: Definition) -> list[str]:
     """Return statements that bind a global as the imports around a definition do, without loading anything."""
-    statements = []
+    return ["lazy " + ast.unparse(node).removeprefix("lazy ") for node in _iter_imports(name, owner)]
+
+
+def list_submodules(name: str, owner: Definition) -> list[str]:
+    """Return the submodules that the imports around a definition load under a global, as `import xml.dom` does."""
+    aliases = [alias for node in _iter_imports(name, owner) for alias in node.names]
+    return [alias.name for alias in aliases if "." in alias.name and not alias.asname]
+
+
+def _iter_imports(name: str, owner: Definition) -> Iterator[ast.Import | ast.ImportFrom]:
+    """Yield the imports around a definition that bind a name, without their other names."""
     for text in list_surrounding_texts(owner):
         with suppress(SyntaxError, ValueError):
             for node in ast.walk(ast.parse(text)):
                 if isinstance(node, (ast.Import, ast.ImportFrom)):
                     node.names = [alias for alias in node.names if _get_bound_name(alias) == name]
                     if node.names:
-                        statements.append("lazy " + ast.unparse(node).removeprefix("lazy "))
-    return statements
+                        yield node
 
 
 def _get_bound_name(alias: ast.alias) -> str:

@@ -103,6 +103,14 @@ def build(plot=False):
     assert export_script(tmp_path, source + "build()") == reference
 
 
+@pytest.mark.parametrize("statement", ["import", "lazy import"])
+def test_submodules_are_imported(tmp_path, statement):
+    source = f"{statement} xml.dom.minidom\ndef build(): return xml.dom.minidom.parseString('<a/>').firstChild.tagName"
+    file = export_script(tmp_path, source).removesuffix(":build")
+    script = f"import runpy; print(runpy.run_path({file!r})['build']())"
+    assert subprocess.check_output([sys.executable, "-c", script], text=True, timeout=TIMEOUT) == "a\n"
+
+
 type Tree[T] = list[Tree[T]] | T
 
 

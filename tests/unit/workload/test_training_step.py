@@ -85,6 +85,9 @@ def positives_first():
     arrays["train_labels"][:2] = 1
     return arrays
 
+class Annotated(nn.Linear):
+    def forward(self, inputs: OnlyForTypeCheckers): return super().forward(inputs)
+def annotated(info: OnlyForTypeCheckers): return Annotated(4, 3)
 def numpy_error(outputs, targets): return np.abs(outputs.numpy() - targets.numpy()).mean()
 def penalised(outputs, targets): return second(outputs, targets) + outputs[0].square().mean()
 def second(outputs, targets): return F.cross_entropy(outputs[1], targets)
@@ -285,6 +288,7 @@ def test_metric_does_not_broadcast(tmp_path, user, name):
         ({"model": ":Smoothed"}, "differs from the default loss"),
         ({"model": ":Constrained"}, 'parameters, such as "a.weight"'),
         ({"model": ":synchronised"}, "SyncBatchNorm is not synchronised"),
+        ({"model": ":annotated"}, ""),
         ({"model": ":ProbabilitiesFirst", "loss": ":second"}, ""),
         ({"model": ":one", "data": ":quantities", "training_step": ":logging"}, "unless that is intended"),
     ],
