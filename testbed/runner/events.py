@@ -4,12 +4,10 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from testbed.record.progress import Progress
-    from testbed.runner.reporting.comparison import DirectoryComparison
-    from testbed.spec.run import RunSpec
+lazy from testbed.record.progress import Progress
+lazy from testbed.runner.reporting.comparison import DirectoryComparison
+lazy from testbed.spec.run import RunSpec
 
 type ProgressCallback = Callable[[Progress], None]
 """Callback that receives progress updates. It may be called from any thread."""

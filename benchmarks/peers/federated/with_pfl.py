@@ -1,5 +1,6 @@
 """FedAvg in Apple's pfl, without evaluation: with_pfl.py MODEL ROUNDS."""
 
+import asyncio
 import sys
 
 import task
@@ -18,6 +19,7 @@ clients = FederatedDataset(lambda user: Dataset(shards[user]), get_user_sampler(
 net = getattr(task, sys.argv[1])()
 net.loss = lambda inputs, labels: torch.nn.functional.cross_entropy(net(inputs), labels)
 net.metrics = lambda inputs, labels: {"accuracy": Weighted(int((net(inputs).argmax(1) == labels).sum()), len(labels))}
+asyncio.set_event_loop(asyncio.new_event_loop())  # pfl expects one, which Python does not create
 FederatedAveraging().run(
     NNAlgorithmParams(
         central_num_iterations=int(sys.argv[2]),

@@ -1,5 +1,6 @@
 """Tests for experiments defined in Python, and for the export of their classes and functions."""
 
+import importlib
 import inspect
 import subprocess
 import sys
@@ -14,6 +15,7 @@ import pytest
 
 import testbed as tb
 from testbed.node.algorithm_loader import load_algorithm_file
+from testbed.paths import PROJECT
 from testbed.scripting.experiment import parse_experiment
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.usercode.export import export_definition
@@ -214,10 +216,21 @@ def test_script_works_without_main_guard(tmp_path: Path) -> None:
     assert loaded.answer in result.stdout and set(loaded.runs["state"]) == {"done"}
 
 
-@pytest.mark.parametrize("name", ["Experiment", "Results", "WhatIf"])
-def test_public_signatures_can_be_inspected(name):
-    cls = getattr(tb, name)
-    inspect.signature(cls)
-    for key, member in inspect.getmembers(cls, lambda item: inspect.isfunction(item) or isinstance(item, property)):
-        if not key.startswith("_"):
-            inspect.signature(getattr(member, "fget", member))
+def iter_documented_values():
+    for section in (PROJECT / "docs/api.md").read_text().split("\n## ")[1:]:
+        if (name := section.partition("\n")[0]).startswith("testbed"):
+            module = importlib.import_module(name)
+            yield from (getattr(module, entry.partition("\n")[0]) for entry in section.split("\n### ")[1:])
+
+
+def test_public_signatures_can_be_inspected():
+    functions = []
+    for value in iter_documented_values():
+        functions.append(value)
+        if inspect.isclass(value):
+            members = inspect.getmembers(value)
+            functions += [getattr(item, "fget", item) for key, item in members if key[0] != "_" or key == "__init__"]
+    functions = list(filter(inspect.isfunction, functions))
+    assert len(functions) > 100
+    for function in functions:
+        inspect.signature(function)
