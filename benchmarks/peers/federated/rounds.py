@@ -1,6 +1,6 @@
 """Compare the CPU time of a further round of FedAvg with that in pfl and in a plain PyTorch loop.
 
-    pip install pfl==0.6.0      # optional
+    pip install --no-deps --ignore-requires-python pfl==0.6.0 "dp-accounting<0.6" prv-accountant    # optional
     python benchmarks/peers/federated/rounds.py [--models mlp cnn] [--rounds 100] [--repeats 3] [--checkouts . DIR]
 
 Each program runs with one thread, once for 5 rounds and once for that many more. The difference in the CPU time of the
