@@ -131,8 +131,10 @@ def plot_time_to_accuracy(results: Results | Comparison, *, preview: bool = Fals
     total = TOP_MARGIN + height + BOTTOM_MARGIN
     has_seeds = any(result.num_seeds > 1 for result in summary.algorithms)
     statistic = "median" if shows_times(summary) else "mean"
-    footnote = ". ".join(filter(None, [_describe_lines(comparison, statistic), _describe_early_target(comparison)]))
     culprit = _find_culprit(comparison, slowest)
+    red = f"Red marks the bottleneck of {styles[slowest].name}" if culprit else ""
+    sentences = [_describe_lines(comparison, statistic), red, _describe_early_target(comparison)]
+    footnote = ". ".join(filter(None, sentences))
     title = format_title(summary)
     fig = create_screen_figure(comparison, title, total, (), WIDTH, FONT_SCALE, footnote=footnote)
     fig.figure.set_layout_engine("none")  # labels are placed for fixed panel sizes

@@ -141,8 +141,8 @@ def test_sweep_names_ties_and_counts_wins_of_the_control(tmp_path: Path) -> None
     for text in (render_blocks(format_result(comparison)), *texts):
         text = text.replace("\\", "")
         assert "FedAvg, NBSync (too close to call)" in text and "no communication needed" in text
-        assert "FedAvg reaches 80% first in 1 of 3 configurations; in 1, the fastest algorithms are too close" in text
-        assert "; in 1, it needs no communication." in text
+        assert "FedAvg reaches 80% first in 1 of 3 configurations; in 1 more, the fastest algorithms are" in text
+        assert "; in 1 more, it needs no communication." in text
     assert "clearly faster" not in render_blocks(format_result(comparison))
 
 

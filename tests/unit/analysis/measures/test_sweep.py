@@ -152,7 +152,7 @@ def test_reports_winner_counts() -> None:
     ]
     matrix = SweepSummary("x", tuple(parts))
     wins = "a reaches 80% first in 2 of 5 configurations, b in 1; "
-    wins += "in 1, the fastest algorithms are too close to call; in 1, no algorithm reaches it."
+    wins += "in 1 more, the fastest algorithms are too close to call; in 1 more, no algorithm reaches it."
     assert format_sweep_headline(matrix) == f"{wins} With one seed, the leads are uncertain."
     single = "a reaches 80% first, in 10 s. b takes 40 s, 4.0x as long. With one seed, the lead is uncertain."
     assert format_sweep_headline(SweepSummary("x", tuple(parts[:1]))) == single
@@ -177,7 +177,8 @@ MISSED = {"a": math.inf, "b": math.inf}
         ([MISSED] * 3, "No algorithm reaches 80% in any of the 3 configurations."),
         (
             [MISSED, CLOSE],
-            "The fastest algorithms are too close to call in 1 of 2 configurations; in 1, no algorithm reaches 80%.",
+            "The fastest algorithms are too close to call in 1 of 2 configurations; "
+            "in 1 more, no algorithm reaches 80%.",
         ),
     ],
 )
