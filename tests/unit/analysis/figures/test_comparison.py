@@ -11,7 +11,7 @@ import pytest
 from matplotlib.axes import Axes
 from matplotlib.colors import same_color
 from matplotlib.figure import Figure
-from matplotlib.text import Annotation
+from matplotlib.text import Annotation, Text
 from PIL import Image
 
 from testbed.analysis.bottleneck.bottleneck import Bottleneck, Cause
@@ -128,6 +128,9 @@ def test_marks_the_bottleneck_of_the_slowest(cause: Cause, subject: str, red: st
     boxed = [text for text in network.texts if text.get_bbox_patch()]
     colours = {text.get_text(): (text.get_color(), text.get_bbox_patch().get_facecolor()) for text in boxed}
     assert [text for text, pair in colours.items() if any(same_color(colour, RED) for colour in pair)] == [red]
+    assert any(
+        "Red marks the bottleneck of SSGD" in text.get_text() for text in network.get_figure(root=True).findobj(Text)
+    )
 
 
 def test_target_label_avoids_curves(tmp_path: Path) -> None:
