@@ -79,7 +79,7 @@ def _describe_break_even(points: Sequence[Point]) -> str:
     return f"{text}, and slower at {_format_ratio(first_slower)} times"
 
 
-def _describe_optimisers(sweep: Publication, alone: Publication, format_gain: Callable[[Point], str]) -> str:
+def _describe_optimisers(sweep: Publication, alone: Publication) -> str:
     """Name the single worker's optimisers, and state what the entries without Muon achieve."""
     optimisers = join_names([values[OPTIMISER] for values, _ in alone.sweep.configs])
     best = list_single_workers(alone, MAIN_TARGET)[0].optimiser
@@ -87,8 +87,8 @@ def _describe_optimisers(sweep: Publication, alone: Publication, format_gain: Ca
     against_equal = _find_fastest(_list_points(drop_muon(sweep), drop_muon(alone)))
     return (
         f"We tuned the single worker with {optimisers}, and it is fastest with {best}. "
-        f"Without Muon, the best speedup of eight workers is {format_gain(against_any)} over it, "
-        f"and {format_gain(against_equal)} over a worker that also lacks Muon."
+        f"Without Muon, eight workers have a speedup of at most {format_speedup(against_any.speedup)} "
+        f"over that worker, and {format_speedup(against_equal.speedup)} over one that also lacks Muon."
     )
 
 
@@ -114,7 +114,7 @@ def format_break_even_headline(sweep: Publication, alone: Publication) -> str:
             f"**Eight workers have no clear lead over one worker that has all the data,** {study}. "
             f"Their best speedup is {format_speedup(fastest.speedup)}, with {NAMES[label]}."
         )
-    return f"{verdict} {_describe_optimisers(sweep, alone, lambda point: f'{_format_factor(point)}x')}"
+    return f"{verdict} {_describe_optimisers(sweep, alone)}"
 
 
 def format_break_even_result(sweep: Publication, alone: Publication) -> str:
@@ -142,7 +142,7 @@ def format_break_even_result(sweep: Publication, alone: Publication) -> str:
     num_faster = sum(any(point.is_faster for point in items) for items in others)
     return (
         f"{verdict} Of the other {len(others)} entries, {num_faster or 'none'} beat the single worker at one or more "
-        f"bandwidths.\n\n{_describe_optimisers(sweep, alone, lambda point: format_speedup(point.speedup))}"
+        f"bandwidths.\n\n{_describe_optimisers(sweep, alone)}"
     )
 
 

@@ -70,7 +70,7 @@ def compare_speed(speedups: Sequence[Speedup | None], rival: str) -> str:
     if not any(is_slower):
         return f"{ratios} times as fast as {rival}"
     relation = "slower" if all(is_slower) else "sometimes slower and sometimes faster"
-    return f"{relation} than {rival} ({ratios} times as fast)"
+    return f"{relation} than {rival}: {ratios} times as fast"
 
 
 def _name_study(publication: Publication) -> str:

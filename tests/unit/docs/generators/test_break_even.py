@@ -1,6 +1,7 @@
 """Tests for the study of slow links: its design, its verdicts and its sentences."""
 
 import math
+import re
 from dataclasses import replace
 from statistics import median
 
@@ -144,7 +145,7 @@ def test_headline_judges_by_the_fastest_single_worker():
     assert headline.startswith("**Eight workers with DiLoCo + Muon train up to 2.0 times as fast")
     assert "up to 100 times as long as a training step, and we tried no slower links." in headline
     assert "with SGD, Adam and Muon, and it is fastest with Muon." in headline
-    assert "is 0.8x over it, and 3.0x over a worker that also lacks Muon" in headline
+    assert re.search(r"at most 0\.80x \[.*\] over that worker, and 3\.00x \[.*\] over one that also", headline)
     result = page.format_break_even_result(sweep, alone)
     assert "200 s instead of 400 s" in result and "Of the other 7 entries, none beat" in result
 

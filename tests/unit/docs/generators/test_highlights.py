@@ -128,8 +128,8 @@ def test_range_is_open_where_a_time_is_censored(speedups, text):
 @pytest.mark.parametrize(
     ("factors", "text"),
     [
-        ([0.5, 0.9], "slower than X (0.50 to 0.90 times as fast)"),
-        ([3, 0.5], "sometimes slower and sometimes faster than X (0.50 to 3.00 times as fast)"),
+        ([0.5, 0.9], "slower than X: 0.50 to 0.90 times as fast"),
+        ([3, 0.5], "sometimes slower and sometimes faster than X: 0.50 to 3.00 times as fast"),
         ([1, 2], "1.00 to 2.00 times as fast as X"),
     ],
 )
