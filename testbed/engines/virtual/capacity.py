@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from testbed.compute.shared_memory import SlotLayout
 from testbed.engines.estimates.memory import estimate_activations, get_footprint, select_sizes
 from testbed.engines.scheduler import PROCESS_BYTES, get_num_compute_processes
-from testbed.engines.virtual.guest import compute_node_memory
 from testbed.engines.virtual.sizing import (
     MAX_MODEL_COPIES,
     estimate_evaluation_memory,
@@ -23,6 +22,7 @@ from testbed.system.resources import count_cpus, get_free_memory
 from testbed.system.workdirs import find_temp_root
 from testbed.workload.backends.base import needs_torch, resolve_torch
 from testbed.workload.layout import get_model_bytes
+lazy from testbed.engines.virtual.guest import compute_node_memory  # importable only on Linux
 
 log = logging.getLogger(__name__)
 
