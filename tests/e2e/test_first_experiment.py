@@ -19,7 +19,9 @@ def test_tutorial_ends_with_a_notebook_and_one_page(tmp_path: Path) -> None:
     run_page(TUTORIAL, tmp_path)
     paper = tmp_path / "results" / "sites" / "paper"
     verdict = (paper / "setup.txt").read_text().split(". ")[0]
-    printed, num_figures = execute(tmp_path / "analysis.ipynb", tmp_path)
+    note = "NetMax and AD-PSGD force equal weights on sites of unequal size, "
+    note += "so the other algorithms may score higher in an experiment of their own\n"
+    printed, num_figures = execute(tmp_path / "analysis.ipynb", tmp_path, note)
     assert printed.startswith(verdict) and num_figures >= 5
 
     command = ["pdflatex", "-halt-on-error", "-interaction=batchmode", "-no-shell-escape", "results.tex"]

@@ -40,13 +40,14 @@ def results_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return results
 
 
-def execute(file: Path, cwd: Path) -> tuple[str, int]:
-    """Execute a notebook, and return its text and its number of figures."""
+def execute(file: Path, cwd: Path, notes: str = "") -> tuple[str, int]:
+    """Execute a notebook, and return its text and its number of figures. It may log only `notes`."""
     notebook = nbformat.read(file, as_version=4)
     nbformat.validate(notebook)
     NotebookClient(notebook, timeout=120, resources={"metadata": {"path": str(cwd)}}).execute()
     outputs = [output for cell in notebook.cells for output in cell.get("outputs", [])]
-    assert not [output["text"] for output in outputs if output.get("name") == "stderr"]
+    assert "".join(output["text"] for output in outputs if output.get("name") == "stderr") == notes
+    outputs = [output for output in outputs if output.get("name") != "stderr"]
     text = " ".join(output.get("text") or output["data"].get("text/plain", "") for output in outputs)
     return " ".join(text.split()), count_figures(outputs)
 

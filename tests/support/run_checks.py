@@ -43,7 +43,11 @@ def assert_progress_matches(run: RunSpec, run_dir: RunDir, last: Progress) -> No
     steps = spans[spans["phase"] == "compute"]
     failure_times = {failure.host: failure.time for failure in run.failures}
     margin = 1e-6 if run.engine == "sim" else 1e-3
-    completed = steps[steps["end"] < steps["node"].map(lambda node: failure_times.get(node, last.time)) - margin]
+    slack = steps["node"].map(lambda node: failure_times.get(node, last.time)) - steps["end"]
+    reported = steps["node"].map(last.samples) / run.workload.batch_size
+    is_reported = steps.groupby("node")["end"].rank() <= reported
+    assert is_reported[slack > margin].all() and not is_reported[slack < -margin].any()
+    completed = steps[is_reported]
     assert last.samples == (run.workload.batch_size * completed.groupby("node").size()).to_dict()
     utilisation = (completed["end"] - completed["start"]).groupby(completed["node"]).sum() / last.time
     assert last.computing == pytest.approx(utilisation.to_dict(), abs=1e-3)

@@ -67,8 +67,9 @@ def test_tshark_sees_the_times_of_the_tables(directory: Path) -> None:
     received = messages[messages.target == "w2"].dropna(subset="arrived")
     is_incoming = (packets["ip.src"] != "10.1.0.2") & (packets["tcp.len"] > 0)
     assert len(received) > 10
-    for arrival in received.arrived:
-        assert (times[is_incoming] - arrival).abs().min() < 1e-4
+    for arrival, size in zip(received.arrived, received.bytes, strict=True):
+        last_frame = (size - 1) % 1448 + 1 + 66  # the receiver waits for its transmission time
+        assert (times[is_incoming] + 8 * last_frame / 2e6 - arrival).abs().min() < 1e-4
     assert packets["tcp.len"][is_incoming].sum() == pytest.approx(received.bytes.sum(), rel=0.1)
 
 

@@ -9,7 +9,6 @@ import pytest
 from testbed.engines.virtual import probe_cache
 from testbed.engines.virtual.guest import Guest
 from testbed.network.model import Channel
-from testbed.network.planner import plan_network
 from testbed.record.tables import TABLES
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import FidelityConfig
@@ -36,6 +35,8 @@ def test_cached_probe_changes_nothing(kernel: Path, tmp_path: Path, monkeypatch:
     monkeypatch.setattr(
         Guest, "boot", lambda self, task, *args, **kw: [tasks.append(task), boot(self, task, *args, **kw)]
     )
+    plans, prepare = [], Guest.prepare
+    monkeypatch.setattr(Guest, "prepare", lambda self, run, plan: plans.append(plan) or prepare(self, run, plan))
     network = star(Channel(20e6, 0.01, loss=0.02), Channel(10e6, 0.02))  # random loss depends on the kernel's state
     run = make_small_run(network=network, horizon=Horizon(2, 1, 0.8))
     strict = make_small_run(network=network, fidelity=FidelityConfig(goodput=1e-12))
@@ -52,7 +53,7 @@ def test_cached_probe_changes_nothing(kernel: Path, tmp_path: Path, monkeypatch:
     assert "out of tolerance" in str(failed.failure)
 
     (file,) = (tmp_path / "probes").iterdir()
-    probe = probe_cache.CachedProbe(run, plan_network(network, run.tcp), kernel)
+    probe = probe_cache.CachedProbe(run, plans[0], kernel)
     assert probe.load() == goodputs
     for damaged in ("", "[]", "[1]", '[{"source": "w1"}]', "null"):
         file.write_text(damaged)

@@ -56,8 +56,9 @@ def test_each_limit_raises_its_counter(run_in_guest: RunInGuest) -> None:
     assert counters["neighbours"] == {"neighbour_table_overflows": 3}
 
 
-@pytest.mark.parametrize(("algorithm", "models"), [("fedavg", 2), ("allreduce", 2 * 3 / 4)])
+@pytest.mark.parametrize(("algorithm", "models"), [("fedavg", 1), ("allreduce", 2 * 3 / 4)])
 def test_full_size_round(kernel: Path, tmp_path: Path, algorithm: str, models: float) -> None:
+    """FedAvg's first round has only uploads, because every node builds the initial model."""
     (directory,), _ = run_virtual(kernel, tmp_path, [read_run(tmp_path, "star", algorithm)])
     assert directory.done, directory.failure
     assert set(read_resources(directory)["counters"].values()) == {0}
@@ -123,6 +124,7 @@ def test_default_buffers_limit_the_window(kernel: Path, tmp_path: Path) -> None:
     run = replace(read_run(tmp_path, network, "fedavg"), fidelity=FidelityConfig(flows=2))
     (directory,), _ = run_virtual(kernel, tmp_path, [run])
     assert directory.done, directory.failure
-    first = min(row["arrived"] for row in read_rows(directory.table_path("messages")))
+    upload = next(row for row in read_rows(directory.table_path("messages")) if row["target"] == "server")
+    duration = upload["arrived"] - upload["sent"]
     slow_start = 8  # round trips from 14 kB to 3 MiB
-    assert first == pytest.approx((slow_start + 44.7e6 / (3 * 2**20)) * 0.2, rel=0.15)
+    assert duration == pytest.approx((slow_start + 44.7e6 / (3 * 2**20)) * 0.2, rel=0.15)

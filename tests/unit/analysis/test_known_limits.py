@@ -90,6 +90,7 @@ def test_replicas_that_use_different_rates(tmp_path):
     (file := tmp_path / "mine.py").write_text(REPLICAS)
     algorithms = [{"use": str(file), "label": "early", "reads_early": True}, {"use": str(file), "quorum": 2}]
     sections = {"workload": WORKLOAD | {"lr_warm_up": 10_000}, "failures": {"w2": "1.5 s"}}
+    sections["compute"] = {"step": "50 ms", "slowdown": {"w1": 3}}  # equally fast workers read equal rates
     assert list_subjects("replicas", tmp_path / "results", algorithms=algorithms, **sections) == [("early",)]
 
 

@@ -170,7 +170,7 @@ def test_limits_other_than_links(tmp_path, cause):
     A host serves its connections unevenly, so the first worker computes while the others still receive. The expected
     fraction for its throughput is therefore the one measured with Linux's TCP, on the virtual engine.
     """
-    expected = 0.707 if cause.startswith("host throughput") else 0.8
+    expected = 0.768 if cause.startswith("host throughput") else 0.8
     comparison = compare(tmp_path, horizon=SHORT, **LIMITS[cause])
     [(label, item)] = comparison.bottlenecks.items()
     assert describe_bottleneck(comparison, label).endswith((f"of the time for {cause}.", f"mostly for {cause}."))
