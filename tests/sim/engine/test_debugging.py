@@ -161,6 +161,6 @@ def test_pdb_opens_in_a_model_that_fails_its_dry_run(tmp_path: Path) -> None:
     (tmp_path / "model.py").write_text(MODEL)
     with open_terminal(tmp_path, "--pdb", "--set", "workload.model=./model.py:build") as terminal:
         assert "pixels 64" in terminal.enter()
-        assert "\n63\n" in terminal.enter("p self.in_features")
+        assert re.search(r"\b63\n", terminal.enter("p self.in_features"))  # after the line editor's escape codes
         assert "model.py:8: running the model failed with RuntimeError" in terminal.enter("q")
         assert terminal.process.wait(TIMEOUT) == 2
