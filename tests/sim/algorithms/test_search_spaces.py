@@ -110,18 +110,19 @@ def test_subclass_without_a_consensus_fraction_searches_the_period(tmp_path):
 
 
 @pytest.mark.exhaustive
-def test_stored_search_of_the_period_resumes(tmp_path):
+def test_stored_search_of_the_period_is_kept_until_it_is_replaced(tmp_path):
     def run(*options):
         result = run_without_report(tmp_path, "x.yaml", *options)
         assert result.returncode == 0, result.stderr
         (spec,) = load_results(tmp_path / "results", "x").specs.values()
-        return set(spec.algorithm.hyper), "keeping the search of netmax" in result.stderr
+        return set(spec.algorithm.hyper)
 
     earlier = "trials: 2, space: {netmax: {period: {min: 5, max: 240}}}"  # the trials of an earlier version
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 2", earlier))
-    assert run() == ({"period"}, False)
+    assert run() == {"period"}
     stored = {path: path.stat().st_mtime_ns for path in (tmp_path / "results").rglob("DONE")}
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
-    assert run() == ({"period"}, True)
+    refusal = run_without_report(tmp_path, "x.yaml")
+    assert refusal.returncode == 2 and "--replace" in refusal.stderr
     assert {path: path.stat().st_mtime_ns for path in (tmp_path / "results").rglob("DONE")} == stored
-    assert run("--rerun-stale") == ({"consensus_fraction"}, False)
+    assert run("--replace") == {"consensus_fraction"}
