@@ -176,6 +176,7 @@ CASES: dict[str, Case] = {
     },
     "workload.lr_schedule.relative": {"workload": {"lr_cosine": "100%"}},
     "optimiser.custom": {"workload": {"optimizer": "rmsprop", "lr": 0.002}},
+    "optimiser.muon": {"workload": {"model": "mlp", "optimizer": "muon", "lr": 0.02}},
     "optimiser.unused": {"workload": {"model": "./custom.py:rare_bias", "optimizer": "adam", "lr": 0.01}},
     "workload.validation": {"tune": {"lr": [0.05, 0.1]}},
     "workload.validation.custom": {

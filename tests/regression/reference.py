@@ -22,8 +22,8 @@ FILE = Path(__file__).with_name("reference.json")
 UPDATE_COMMAND = "python -m tests.regression.update"
 SIM_TIME_RTOL, VIRTUAL_TIME_RTOL, LOSS_RTOL, SENSITIVE_RTOL = 1e-9, 0.02, 1e-4, 2e-3
 """Relative tolerances. Simulated times may differ only by rounding; counts and bytes must be equal."""
-SENSITIVE_LOSSES = ("dgc", "demo", "slim_dp", "sparseloco", "bits", "resnet", "mobilenet", "netmax")
-"""Name substrings of cases that amplify rounding errors through top-k, signs, quantisation, depth or a solver."""
+SENSITIVE_LOSSES = ("dgc", "demo", "slim_dp", "sparseloco", "bits", "resnet", "mobilenet", "netmax", "muon")
+"""Name substrings of cases that amplify rounding errors through top-k, signs, low precision, depth or a solver."""
 SENSITIVE_SIZES = ("hermes", "netmax")
 """Name substrings of cases that send floats as text, so that message sizes depend on rounding."""
 STEP = TIMING_NOTES["seconds"], TIMING_NOTES["compute"]

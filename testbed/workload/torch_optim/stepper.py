@@ -11,9 +11,11 @@ from torch.optim import Optimizer
 
 from testbed.api import Vector
 from testbed.spec.run import Workload
+from testbed.spec.training import MUON
 from testbed.workload.backends.pytorch import USED_MARK, TorchBackend
 from testbed.workload.seeding import seed_global_rngs
 from testbed.workload.steps.lightning_trainer import OptimiserError
+from testbed.workload.torch_optim.bfloat16 import Float32Products, has_slow_products
 from testbed.workload.torch_optim.factory import attribute_errors, configure, list_groups
 from testbed.workload.torch_optim.handle import State
 from testbed.workload.torch_optim.packing import Packer
@@ -48,6 +50,7 @@ class Stepper:
         sizes = [parameter.numel() for parameter in net.parameters.values()]
         self._starts = np.cumsum([0, *sizes[:-1]]).clip(max=sum(sizes) - 1)
         self._sizes = sizes
+        self._widens_products = workload.optimiser == MUON and has_slow_products(net.device)
 
     def update(self, state: State, model: Vector, gradient: Vector, lr: float, samples: int) -> Optimisers:
         """Take a step on vectors; see `testbed.workload.torch_optim.handle.Update`."""
@@ -82,7 +85,9 @@ class Stepper:
         seeding = seed_global_rngs(_derive_seed(gradients)) if self._workload.traits.is_random else nullcontext()
         with seeding, attribute_errors(self._workload, "the optimiser's step"):
             for optimiser in optimisers.items:
-                optimiser.step()
+                is_widened = self._widens_products and isinstance(optimiser, torch.optim.Muon)
+                with Float32Products() if is_widened else nullcontext():
+                    optimiser.step()
         if rates != [group["lr"] for group in groups]:
             problem = 'the optimiser changes its groups\' "lr", which the testbed overwrites before each step'
             raise OptimiserError(f'{problem}; keep its own factor under another key, and multiply "lr" by it')
