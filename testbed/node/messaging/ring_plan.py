@@ -72,6 +72,8 @@ class RingPlan:
     """Smallest queue in bytes that a paced hop can overflow; infinite if there is none."""
     streams: int
     mss: int
+    slow_hops: tuple[bool, ...]
+    """Whether each member sends the last segment of a message in a packet of its own; see `network.last_frame`."""
 
     @property
     def max_streams(self) -> float:
@@ -114,7 +116,11 @@ class RingPlan:
         rate, stripe = self.pacing_rates[index], size / self.streams + header
         segments = math.ceil(stripe / self.mss)
         # Linux sends GSO packets of about 1 ms, or two to ten segments, and the receiver acknowledges each packet.
-        acks = math.ceil(segments / min(max(rate / self.streams / 1000 / self.mss, 2), 10))
+        segments_per_packet = min(max(rate / self.streams / 1000 / self.mss, 2), 10)
+        if self.slow_hops[index]:
+            acks = math.ceil((segments - 1) / segments_per_packet) + 1
+        else:
+            acks = math.ceil(segments / segments_per_packet)
         return self.streams * (stripe + (segments + acks) * HEADER_SIZE) / (PACING_GAIN * rate)
 
 
@@ -149,7 +155,9 @@ def plan_ring(network: Network, state: Network, tcp: Tcp, hosts: tuple[str, ...]
         pacing_rates.append(rate if is_paced else math.inf)
     delay = sum(channel.delay for path in paths for channel in path.values())
     delay += sum(network.get_site(host).processing.per_message for host in hosts)
-    return RingPlan(delay / len(hosts), min(rates), tuple(pacing_rates), queue, tcp.streams, network.framing.mss)
+    slow_hops = tuple(any(channel.is_slow for channel in path.values()) for path in paths)
+    mss = network.framing.mss
+    return RingPlan(delay / len(hosts), min(rates), tuple(pacing_rates), queue, tcp.streams, mss, slow_hops)
 
 
 def _list_ports(network: Network, state: Network, source: str, target: str) -> dict[tuple[str, str], Channel]:

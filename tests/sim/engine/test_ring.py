@@ -86,6 +86,18 @@ def test_paced_all_reduce_is_within_15_percent_of_the_bandwidth_bound(
     assert 1 <= seconds / compute_bound(workers, size, rate) <= 1.15
 
 
+@pytest.mark.parametrize(("workers", "rate", "delay", "streams"), [(3, 100e6, 0.002, 4), (4, 20e6, 0.003, 3)])
+def test_paced_ring_drops_nothing_after_slow_start(workers: int, rate: float, delay: float, streams: int) -> None:
+    """On these slow links, each stream's part of a piece is two segments, and each of them is acknowledged."""
+    network, tcp = build_network("star", workers, rate, delay), replace(PACED, streams=streams)
+    seconds, result = time_all_reduce(network, make_workload(rate / 10), tcp=tcp, horizon=5)
+    drops: Counter[float] = Counter()
+    for row in result.links:
+        drops[row["time"]] += row["drops"]
+    assert seconds > 1
+    assert len({count for time, count in drops.items() if time > 0.2}) == 1
+
+
 @pytest.mark.parametrize(("collective", "fraction"), [("reduce_scatter", 1), ("all_gather", 1 / 4)])
 def test_each_half_takes_half_of_the_bound(collective: str, fraction: float) -> None:
     async def body(node: Node) -> None:
