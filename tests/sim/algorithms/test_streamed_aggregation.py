@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 
 from testbed.network.model import Channel
-from testbed.network.presets import two_racks
-from tests.sim.algorithms.test_pipeline import GOODPUT, build_star, get_step_time, train
+from testbed.network.presets import star, two_racks
+from tests.sim.algorithms.test_pipeline import GOODPUT, get_step_time, train
 from tests.support.quadratic import WORKLOAD, Quadratic, get_models, solve_builtin
 
 RACKS = two_racks(5, Channel(1e9, 1e-4), (Channel(2e7, 0.005),) * 2)
@@ -23,10 +23,11 @@ def test_models_equal_those_of_ssgd(hyper, tolerance):
 
 @pytest.mark.parametrize(("chunks", "slots"), [(32, 8), (32, None), (16, 4), (16, 1)])
 def test_step_time_follows_the_formula(chunks, slots):
+    """The formula has no loss, so a queue holds a whole gradient. A lost last segment would add a timeout of 200 ms."""
     problem, hyper = Quadratic(4, replace(WORKLOAD, payload=5_000_000)), {"chunks": chunks, "slots": slots}
-    result, _ = solve_builtin(
-        "streamed_aggregation", hyper, problem=problem, network=build_star(4, 1e8, 5e-4), horizon=4
-    )
+    network = star([(Channel(1e8, 5e-4, 6_000_000),) * 2] * 4)
+    result, _ = solve_builtin("streamed_aggregation", hyper, problem=problem, network=network, horizon=4)
+    assert not any(row["drops"] for row in result.links)
     transfer, rtt = 5e6 / (1e8 * GOODPUT), 1e-3
     expected = max((1 + 1 / chunks) * transfer + rtt, chunks / (slots or chunks) * (rtt + 2 * transfer / chunks))
     assert get_step_time(result) == pytest.approx(0.02 + expected, rel=0.05)
