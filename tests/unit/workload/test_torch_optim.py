@@ -181,6 +181,16 @@ def test_check_lists_the_tensors_of_muon(project, workload, expected):
     assert describe_optimisers(sweep.first) == [f"optimiser: Muon for {expected} tensors"]
 
 
+@pytest.mark.parametrize(("optimiser", "is_widened"), [("muon", True), ("./user.py:muon", False)])
+def test_only_our_muon_multiplies_in_float32(project, monkeypatch, optimiser, is_widened):
+    monkeypatch.setattr(torch.backends.cpu, "get_cpu_capability", lambda: "AVX2")
+    objective = make_objective(project, optimizer=optimiser)
+    with torch.profiler.profile(record_shapes=True) as profile:
+        objective.train(objective.initial, rank=0, start=0, steps=1)
+    dtypes = {event.input_dtypes[0] for event in profile.events() if event.name in ("aten::mm", "aten::addmm")}
+    assert dtypes == ({"float"} if is_widened else {"float", "c10::BFloat16"})
+
+
 def test_schedulers_have_no_last_step(project):
     linear = make_objective(project, **DIGITS, optimizer="./user.py:linear")
     assert [linear.get_scheduler_factor(step) for step in (40_000, 5, 60_000)] == pytest.approx(
