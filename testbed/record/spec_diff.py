@@ -95,7 +95,7 @@ def find_changes(old: RunSpec, new: RunSpec) -> list[Change]:
     if old.horizon.is_growing != new.horizon.is_growing:
         for spec, run in ((before, old), (after, new)):
             spec["horizon"]["evaluate_every"] = _format_interval(run.horizon)
-    if old.horizon.epochs and new.horizon.epochs and old.max_samples != new.max_samples:
+    if old.max_samples != new.max_samples:
         _restore_epochs(before, after, old.horizon.epochs, new.horizon.epochs)
     shapes = (old.workload.payload_shapes, new.workload.payload_shapes)
     if None in shapes or old.workload.payload != new.workload.payload:  # not recorded, or implied by the payload
@@ -146,9 +146,11 @@ def _attribute_to_personal_target(old: RunSpec, new: RunSpec, changes: list[Chan
     return [Change("horizon.target", *targets), *others]
 
 
-def _restore_epochs(before: dict[str, Any], after: dict[str, Any], old: float, new: float) -> None:
+def _restore_epochs(before: dict[str, Any], after: dict[str, Any], old: float | None, new: float | None) -> None:
     """Replace the sample limits of two serialised specs by their cause: the epochs, or else the size of the data."""
     for spec, epochs in ((before, old), (after, new)):
+        if not epochs:
+            continue
         size = spec["horizon"].pop("samples") / epochs
         spec["horizon"]["epochs"] = epochs
         if old == new:

@@ -103,3 +103,7 @@ def test_changed_sample_limit_is_named_by_its_cause(tmp_path):
     assert diff_specs(run, grown) == ["workload.data (training samples): 1438 -> 1500"]
     longer = replace(run, horizon=replace(run.horizon, samples=3 * 1438, epochs=3))
     assert diff_specs(run, longer) == ["horizon.epochs: 2 -> 3"]
+    unlimited = replace(run, horizon=replace(run.horizon, samples=None, epochs=None))
+    assert diff_specs(run, unlimited) == ["horizon.epochs: 2 -> unset"]
+    counted = replace(run, horizon=replace(run.horizon, samples=3000, epochs=None))
+    assert set(diff_specs(counted, run)) == {"horizon.samples: 3000 -> unset", "horizon.epochs: unset -> 2"}
