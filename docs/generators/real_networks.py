@@ -14,6 +14,8 @@ from testbed.engines.virtual.kernel.recipe import compute_guest_digest
 from testbed.record.revisions import REVISION_LOG
 from testbed.system.atomic_write import write_atomically
 
+UNUSED_COMPONENTS = ("collectives.ring.slow_pacing", "engine.programs.timing_only", "optimiser.muon")
+"""The published benchmarks pace no ring, use no Muon, and send real tensors."""
 COMPONENTS = ("core", "engine.virtual", "engine.programs", "network.", "collectives.", "algorithm.pipeline")
 """Prefixes of the components on which the predictions depend."""
 
@@ -92,8 +94,7 @@ class Predictions:
 
 def list_changes_since(num_revisions: int, kernel: str, components: tuple[str, ...]) -> list[str]:
     """Return the changes to the guest kernel, and to components with the given prefixes, since a benchmark ran."""
-    # The programs of these benchmarks send real tensors.
-    later = [(name, reason) for name, reason in REVISION_LOG[num_revisions:] if name != "engine.programs.timing_only"]
+    later = [(name, reason) for name, reason in REVISION_LOG[num_revisions:] if name not in UNUSED_COMPONENTS]
     changes = [f"{name} has changed ({reason})" for name, reason in later if name.startswith(components)]
     if kernel != compute_guest_digest():
         changes.append("the patch or configuration of the guest kernel has changed")
