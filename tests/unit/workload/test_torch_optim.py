@@ -181,9 +181,12 @@ def test_check_lists_the_tensors_of_muon(project, workload, expected):
     assert describe_optimisers(sweep.first) == [f"optimiser: Muon for {expected} tensors"]
 
 
-@pytest.mark.parametrize(("optimiser", "is_widened"), [("muon", True), ("./user.py:muon", False)])
-def test_only_our_muon_multiplies_in_float32(project, monkeypatch, optimiser, is_widened):
-    monkeypatch.setattr(torch.backends.cpu, "get_cpu_capability", lambda: "AVX2")
+@pytest.mark.parametrize(
+    ("optimiser", "capability", "is_widened"),
+    [("muon", "AVX2", True), ("muon", "AVX512", False), ("./user.py:muon", "AVX2", False)],
+)
+def test_only_our_muon_multiplies_in_float32(project, monkeypatch, optimiser, capability, is_widened):
+    monkeypatch.setattr(torch.backends.cpu, "get_cpu_capability", lambda: capability)
     objective = make_objective(project, optimizer=optimiser)
     with torch.profiler.profile(record_shapes=True) as profile:
         objective.train(objective.initial, rank=0, start=0, steps=1)
