@@ -14,8 +14,8 @@ from testbed.engines.virtual.kernel.recipe import compute_guest_digest
 from testbed.record.revisions import REVISION_LOG
 from testbed.system.atomic_write import write_atomically
 
-UNUSED_COMPONENTS = ("collectives.ring.slow_pacing", "engine.programs.timing_only", "optimiser.muon")
-"""The published benchmarks pace no ring, use no Muon, and send real tensors."""
+UNUSED_COMPONENTS = ("collectives.ring.slow_pacing", "engine.programs.timing_only")
+"""The published benchmarks pace no ring, and send real tensors."""
 COMPONENTS = ("core", "engine.virtual", "engine.programs", "network.", "collectives.", "algorithm.pipeline")
 """Prefixes of the components on which the predictions depend."""
 
