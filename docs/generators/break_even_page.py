@@ -64,19 +64,37 @@ def _format_factor(point: Point) -> str:
     return f"{point.single.time.value / point.entry.time.value:.1f}"
 
 
+def _join_ratios(points: Sequence[Point]) -> str:
+    return join_names([_format_ratio(point.ratio) for point in points])
+
+
 def _describe_break_even(points: Sequence[Point]) -> str:
-    """State the ratios at which an entry is significantly faster or slower, without a full stop."""
+    """State the ratios at which an entry is significantly faster, slower or neither. It must be faster at one."""
     faster = [point for point in points if point.is_faster]
-    ratios = join_names([_format_ratio(point.ratio) for point in faster])
+    slower = [point for point in points if point.is_slower]
+    undecided = [point for point in points if not (point.is_faster or point.is_slower)]
+    ratios = _join_ratios(faster).replace(" and ", " or ")
     if faster == list(points[: len(faster)]):
         ratios = f"up to {_format_ratio(faster[-1].ratio)}"
     text = f"They are faster if sending a model over the slowest link takes {ratios} times as long as a training step"
-    first_slower = find_break_even(points).first_slower
-    if first_slower is None and points[-1].is_faster:
-        return f"{text}, and we tried no slower links"
-    if first_slower is None:
-        return f"{text}, and not significantly slower at {_format_ratio(points[-1].ratio)} times"
-    return f"{text}, and slower at {_format_ratio(first_slower)} times"
+    if slower:
+        text += f", and slower at {_join_ratios(slower)} times"
+    elif points[-1].is_faster:
+        text += ", and we tried no slower links"
+    if undecided:
+        text += f". At {_join_ratios(undecided)} times, the difference is not significant"
+    return f"{text}."
+
+
+def _describe_other_targets(sweep: Publication, alone: Publication, label: str) -> str:
+    """State an entry's highest speedup for each target except the main one."""
+    speedups = []
+    for target in TARGETS:
+        if target != MAIN_TARGET:
+            best = _find_fastest({label: _list_points(sweep, alone, target)[label]})
+            remark = "" if best.is_faster else ", which is not a significant gain"
+            speedups.append(f"To {target:.0%}, their best speedup is {format_short_speedup(best.speedup)}{remark}.")
+    return " ".join(speedups)
 
 
 def _describe_optimisers(sweep: Publication, alone: Publication) -> str:
@@ -107,7 +125,7 @@ def format_break_even_headline(sweep: Publication, alone: Publication) -> str:
     if _is_clear_gain(fastest):
         verdict = (
             f"**Eight workers with {NAMES[label]} train up to {_format_factor(fastest)} times as fast as one worker "
-            f"that has all the data,** {study}. {_describe_break_even(points[label])}."
+            f"that has all the data,** {study}. {_describe_break_even(points[label])}"
         )
     else:
         verdict = (
@@ -130,7 +148,8 @@ def format_break_even_result(sweep: Publication, alone: Publication) -> str:
         verdict = (
             f"**Eight workers with {NAMES[label]} train an MLP to {MAIN_TARGET:.0%} on Fashion-MNIST up to "
             f"{_format_factor(fastest)} times as fast as one worker that has all the data.** "
-            f"At their best bandwidth, they {times}. {_describe_break_even(points[label])}."
+            f"At their best bandwidth, they {times}. {_describe_break_even(points[label])} "
+            f"{_describe_other_targets(sweep, alone, label)}"
         )
     else:
         verdict = (

@@ -150,6 +150,22 @@ def test_headline_judges_by_the_fastest_single_worker():
     assert "200 s instead of 400 s" in result and "Of the other 7 entries, none beat" in result
 
 
+def test_result_gives_the_verdict_at_every_ratio_and_target():
+    times = {"8": 200, "2": 400, "1/2": 250, "1/8": 400, "1/32": 900}
+    configs = []
+    for values, _ in SWEEP.sweep.configs:
+        row = replace(make_row("several", times[values["bandwidth"]]), algorithm="diloco")
+        configs.append((values, (row,)))
+    sweep = set_configs(SWEEP, configs)
+    equal = make_sweep(muon=400, others=400).sweep
+    sweep = replace(sweep, sweep=equal, other_targets={0.85: sweep.sweep, 0.86: sweep.sweep})
+    result = page.format_break_even_result(sweep, make_alone(muon=400, adam=1500))
+    assert "takes 0.39 or 6.3 times as long as a training step, and slower at 100 times." in result
+    assert "At 1.6 and 25 times, the difference is not significant." in result
+    assert "To 85%, their best speedup is 2.00x." in result
+    assert "To 87%, their best speedup is 1.00x, which is not a significant gain." in result
+
+
 def test_headline_does_not_assume_that_muon_wins():
     headline = page.format_break_even_headline(make_sweep(muon=900, others=300), make_alone(muon=900, adam=600))
     assert "up to 2.0 times as fast" in headline and "fastest with Adam" in headline and "+ Muon" not in headline
