@@ -4,6 +4,7 @@ import os
 import shutil
 import signal
 import subprocess
+import sys
 import tarfile
 import tempfile
 import time
@@ -12,10 +13,12 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.live.containers import LABEL
+from testbed.engines.live.cleanup import LABEL
+from testbed.paths import PROJECT
 from testbed.system.workdirs import WorkDir
 from tests.containers.daemon import Daemon, start_daemon
 from tests.support.orphans import Command, assert_no_leaks, clean, find_processes, wait_until
+from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.serial
 
@@ -63,6 +66,20 @@ def test_containers_exit_when_command_is_killed(
     assert wait_until(lambda: not find_processes(temp_root))
     (folder,) = temp_root.iterdir()
     assert clean(temp_root) == (0, [f"removed directory {folder}"])
+
+
+def test_clean_works_on_macos_with_a_daemon(daemon: Daemon, tmp_path: Path) -> None:
+    macos = {"PYTHONPATH": f"{PROJECT / 'tests/support/macos'}:{PROJECT}"}
+    result = subprocess.run(
+        [sys.executable, "-m", "testbed", "clean", "--dry-run"],
+        cwd=tmp_path,
+        env={**os.environ, **daemon.environment, **macos},
+        capture_output=True,
+        text=True,
+        timeout=TIMEOUT,
+        check=False,
+    )
+    assert (result.returncode, result.stderr) == (0, "")
 
 
 def start_idle_container(daemon: Daemon, folder: Path) -> str:

@@ -12,7 +12,7 @@ import pytest
 
 import algorithms
 from testbed.analysis.comparison import summarise
-from testbed.engines.live.containers import LABEL
+from testbed.engines.live.cleanup import LABEL
 from testbed.network.model import Channel, Link, Network, Site
 from testbed.paths import EXPERIMENTS
 from testbed.record import load

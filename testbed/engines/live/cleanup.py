@@ -14,6 +14,8 @@ from testbed.paths import path_exists
 from testbed.system.resources import is_container
 from testbed.system.workdirs import is_locked
 
+LABEL = "wan-testbed.folder"
+"""Container label that holds the run's working directory."""
 SOCKET = Path("/var/run/docker.sock")
 """Default address of the Docker daemon."""
 REMOVE_TIMEOUT = 10.0
@@ -37,8 +39,6 @@ def find_orphaned_containers() -> Iterator[Orphan]:
     if failed := [check for check in check_docker(()) if not check.passed]:
         raise DockerUnavailableError(f"{failed[0].name} is unavailable ({failed[0].detail})")
     import docker
-
-    from testbed.engines.live.containers import LABEL
 
     client = docker.from_env(timeout=TIMEOUT)
     try:

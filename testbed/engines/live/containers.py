@@ -17,13 +17,12 @@ from testbed.compute.determinism import get_deterministic_env
 from testbed.engines.emulated.participants import Child, Participants, RunError
 from testbed.engines.emulated.status import report_status
 from testbed.engines.images.docker_export import import_image
+from testbed.engines.live.cleanup import LABEL
 from testbed.paths import ALGORITHMS, IMPORT_ROOT, PACKAGE, get_cache_dir
 from testbed.spec.run import Container, RunSpec
 from testbed.spec.user_files import build_manifest
 from testbed.system.resources import count_cpus
 
-LABEL = "wan-testbed.folder"
-"""Container label that holds the run's working directory."""
 PROJECT_DIR, CACHE_DIR = "/run/testbed/project", "/run/testbed/cache"
 """Mount points of the project and the dataset cache."""
 WORKDIR, RUN_DIR = "/run/testbed/session", "/run/testbed/results"
