@@ -77,12 +77,12 @@ def _describe_break_even(points: Sequence[Point]) -> str:
     if faster == list(points[: len(faster)]):
         ratios = f"up to {_format_ratio(faster[-1].ratio)}"
     text = f"They are faster if sending a model over the slowest link takes {ratios} times as long as a training step"
+    if undecided:
+        text += f", not significantly different at {_join_ratios(undecided)} times"
     if slower:
         text += f", and slower at {_join_ratios(slower)} times"
     elif points[-1].is_faster:
         text += ", and we tried no slower links"
-    if undecided:
-        text += f". At {_join_ratios(undecided)} times, the difference is not significant"
     return f"{text}."
 
 

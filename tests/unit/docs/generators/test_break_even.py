@@ -160,8 +160,8 @@ def test_result_gives_the_verdict_at_every_ratio_and_target():
     equal = make_sweep(muon=400, others=400).sweep
     sweep = replace(sweep, sweep=equal, other_targets={0.85: sweep.sweep, 0.86: sweep.sweep})
     result = page.format_break_even_result(sweep, make_alone(muon=400, adam=1500))
-    assert "takes 0.39 or 6.3 times as long as a training step, and slower at 100 times." in result
-    assert "At 1.6 and 25 times, the difference is not significant." in result
+    assert "takes 0.39 or 6.3 times as long as a training step, " in result
+    assert "not significantly different at 1.6 and 25 times, and slower at 100 times." in result
     assert "To 85%, their best speedup is 2.00x." in result
     assert "To 87%, their best speedup is 1.00x, which is not a significant gain." in result
 
