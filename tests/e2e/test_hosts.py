@@ -198,7 +198,7 @@ horizon: {time: 2 s, evaluate_every: 1 s, target: 80%}
 
 
 def format_people(first_age):
-    return "age,y\n" + "".join(f"{first_age + index},{index % 2}\n" for index in range(100))
+    return "age,y\n" + "".join(f"{first_age + 7 * index % 31},{index % 2}\n" for index in range(100))
 
 
 def test_one_message_names_every_host_that_is_not_ready(tmp_path):
