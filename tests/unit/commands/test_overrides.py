@@ -1,5 +1,6 @@
 """Tests for `--set` and `--name`, built-in experiments, and the spelling of matrix axes."""
 
+import json
 import re
 from pathlib import Path
 
@@ -40,6 +41,38 @@ def test_settings_equal_an_edited_file(tmp_path: Path) -> None:
     edited = EXPERIMENT.replace("16, lr: 0.1", "8, lr: 0.2").replace("10 Mbit", "5 Mbit").replace("ps: 2", "ps: 5")
     edited = edited.replace("SSGD", "{ssgd: {lr: 0.3}}") + "seeds: [1, 2]\nsim: {slow_start: false}\nname: y"
     assert read(tmp_path, *settings, name="y").runs == read(tmp_path, text=edited).runs
+
+
+ADAM = """\
+network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, rtt: 20 ms}}
+workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1, optimizer: adam, optimizer_options: {eps: 0.5}}
+compute: {step: 20 ms}
+algorithms: [{fedavg: {optimizer_options: {amsgrad: true}}}, {use: fedavg, label: fedavg.1}, fedprox]
+horizon: {time: 2 s, evaluate_every: 0.5 s, target: 0.5}
+"""
+
+
+@pytest.mark.parametrize("key", ["optimizer_options", "optimiser_options"])
+@pytest.mark.parametrize(("setting", "old", "new"), [
+    ("algorithms.FedAvg.{}.eps=0.25", "amsgrad: true", "amsgrad: true, eps: 0.25"),
+    ("algorithms[0].fedavg.{}.eps=0.25", "amsgrad: true", "amsgrad: true, eps: 0.25"),
+    ("algorithms.fedavg.{}={{eps: 0.25}}", "amsgrad: true", "eps: 0.25"),
+    ("algorithms.fedavg.1.{}.eps=0.25", "fedavg.1", "fedavg.1, optimizer_options: {eps: 0.25}"),
+    ("algorithms.fedprox.{}.eps=0.25", "fedprox", "{fedprox: {optimizer_options: {eps: 0.25}}}"),
+    ("workload.{}.amsgrad=true", "eps: 0.5", "eps: 0.5, amsgrad: true"),
+])  # fmt: skip
+def test_sets_one_option_of_an_optimiser(tmp_path: Path, key: str, setting: str, old: str, new: str) -> None:
+    edited = read(tmp_path, text=ADAM.replace(old, new))
+    assert read(tmp_path, setting.format(key), text=ADAM).runs == edited.runs != read(tmp_path, text=ADAM).runs
+
+
+def test_sweeps_one_option_of_an_entry(tmp_path: Path) -> None:
+    text = ADAM + "matrix: {algorithms.fedavg.optimizer_options.eps: [0.125, 0.25]}"
+    options = [json.loads(run.workload.optimiser_options) for run in read(tmp_path, text=text).runs]
+    assert [item["eps"] for item in options] == [0.125, 0.5, 0.5, 0.25, 0.5, 0.5]
+    assert [item.get("amsgrad") for item in options] == [True, None, None] * 2
+    with pytest.raises(UserError, match="the matrix sweeps"):
+        read(tmp_path, "algorithms.fedavg.optimiser_options.eps=1", text=text)
 
 
 def test_null_removes_a_key_at_any_depth(tmp_path: Path) -> None:
