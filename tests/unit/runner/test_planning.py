@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from importlib.metadata import version
 from pathlib import Path
 
 import pytest
@@ -37,6 +38,14 @@ class Mine(Algorithm[NoHyper]):
             gradient = await node.gradient(pulled.vector)
             await node.send(node.server, "gradient", gradient.vector, version=pulled.version)
 '''
+MODEL = """\
+import networkx
+from torch import nn
+
+
+def build():
+    return nn.Sequential(nn.Flatten(), nn.Linear(64, 10))
+"""
 EXPERIMENT = """\
 network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, delay: 10 ms}}
 workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}
@@ -179,6 +188,15 @@ def test_changed_target_needs_no_rerun(project: Path) -> None:
     assert result.returncode == 0 and "all runs of x are already done" in result.stdout
     for output in (result, run_cli(project, "report", "results/x")):
         assert "SSGD reaches 50% first" in output.stdout
+
+
+@pytest.mark.slow
+def test_upgrade_of_a_library_that_the_model_imports_is_reported(tmp_path: Path) -> None:
+    (tmp_path / "model.py").write_text(MODEL)
+    (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("softmax", "./model.py:build").replace("./mine.py, ", ""))
+    assert run_without_report(tmp_path, "x.yaml").returncode == 0
+    edit(tmp_path / "results/x/ssgd/seed=1/env.json", f'"networkx": "{version("networkx")}"', '"networkx": "1.0"')
+    assert f"networkx 1.0 -> {version('networkx')}" in run_without_report(tmp_path, "x.yaml").stderr
 
 
 @pytest.mark.slow
