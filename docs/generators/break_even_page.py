@@ -76,14 +76,14 @@ def _describe_break_even(points: Sequence[Point]) -> str:
     ratios = _join_ratios(faster).replace(" and ", " or ")
     if faster == list(points[: len(faster)]):
         ratios = f"up to {_format_ratio(faster[-1].ratio)}"
-    text = f"They are faster if sending a model over the slowest link takes {ratios} times as long as a training step"
+    clauses = [f"faster if sending a model over the slowest link takes {ratios} times as long as a training step"]
     if undecided:
-        text += f", not significantly different at {_join_ratios(undecided)} times"
+        clauses.append(f"not significantly different at {_join_ratios(undecided)} times")
     if slower:
-        text += f", and slower at {_join_ratios(slower)} times"
+        clauses.append(f"slower at {_join_ratios(slower)} times")
     elif points[-1].is_faster:
-        text += ", and we tried no slower links"
-    return f"{text}."
+        clauses.append("we tried no slower links")
+    return f"They are {', '.join(clauses[:-1])}, and {clauses[-1]}."
 
 
 def _describe_other_targets(sweep: Publication, alone: Publication, label: str) -> str:
@@ -92,8 +92,9 @@ def _describe_other_targets(sweep: Publication, alone: Publication, label: str) 
     for target in TARGETS:
         if target != MAIN_TARGET:
             best = _find_fastest({label: _list_points(sweep, alone, target)[label]})
+            speedup = format_short_speedup(best.speedup)
             remark = "" if best.is_faster else ", which is not a significant gain"
-            speedups.append(f"To {target:.0%}, their best speedup is {format_short_speedup(best.speedup)}{remark}.")
+            speedups.append(f"With a target of {target:.0%}, their best speedup is {speedup}{remark}.")
     return " ".join(speedups)
 
 
@@ -159,10 +160,11 @@ def format_break_even_result(sweep: Publication, alone: Publication) -> str:
         )
     others = [items for other, items in points.items() if other != label]
     num_faster = sum(any(point.is_faster for point in items) for items in others)
-    return (
-        f"{verdict} Of the other {len(others)} entries, {num_faster or 'none'} beat the single worker at one or more "
-        f"bandwidths.\n\n{_describe_optimisers(sweep, alone)}"
-    )
+    if num_faster:
+        rest = f"Of the other {len(others)} entries, {num_faster} beat the single worker at one or more bandwidths."
+    else:
+        rest = f"None of the other {len(others)} entries beats the single worker at any bandwidth."
+    return f"{verdict} {rest}\n\n{_describe_optimisers(sweep, alone)}"
 
 
 def _tabulate(points: Mapping[str, Sequence[Point]], format_cell: Callable[[Point], str], corner: str) -> str:

@@ -147,7 +147,7 @@ def test_headline_judges_by_the_fastest_single_worker():
     assert "with SGD, Adam and Muon, and it is fastest with Muon." in headline
     assert re.search(r"at most 0\.80x \[.*\] over that worker, and 3\.00x \[.*\] over one that also", headline)
     result = page.format_break_even_result(sweep, alone)
-    assert "200 s instead of 400 s" in result and "Of the other 7 entries, none beat" in result
+    assert "200 s instead of 400 s" in result and "None of the other 7 entries beats" in result
 
 
 def test_result_gives_the_verdict_at_every_ratio_and_target():
@@ -162,8 +162,17 @@ def test_result_gives_the_verdict_at_every_ratio_and_target():
     result = page.format_break_even_result(sweep, make_alone(muon=400, adam=1500))
     assert "takes 0.39 or 6.3 times as long as a training step, " in result
     assert "not significantly different at 1.6 and 25 times, and slower at 100 times." in result
-    assert "To 85%, their best speedup is 2.00x." in result
-    assert "To 87%, their best speedup is 1.00x, which is not a significant gain." in result
+    assert "With a target of 85%, their best speedup is 2.00x." in result
+    assert "With a target of 87%, their best speedup is 1.00x, which is not a significant gain." in result
+
+
+def test_headline_of_an_entry_that_is_never_slower():
+    configs = []
+    for values, _ in SWEEP.sweep.configs:
+        row = make_row("several", 200 if values["bandwidth"] in ("8", "2", "1/2") else 400)
+        configs.append((values, (replace(row, algorithm="diloco"),)))
+    headline = page.format_break_even_headline(set_configs(SWEEP, configs), make_alone(muon=400, adam=1500))
+    assert "6.3 times as long as a training step, and not significantly different at 25 and 100 times." in headline
 
 
 def test_headline_does_not_assume_that_muon_wins():
