@@ -60,10 +60,39 @@ horizon: {time: 2 s, evaluate_every: 0.5 s, target: 0.5}
     ("algorithms.fedavg.1.{}.eps=0.25", "fedavg.1", "fedavg.1, optimizer_options: {eps: 0.25}"),
     ("algorithms.fedprox.{}.eps=0.25", "fedprox", "{fedprox: {optimizer_options: {eps: 0.25}}}"),
     ("workload.{}.amsgrad=true", "eps: 0.5", "eps: 0.5, amsgrad: true"),
+    ("workload.{}.eps=null", "eps: 0.5", ""),
+    ("algorithms.fedavg.{}.amsgrad=null", "amsgrad: true", ""),
+    ("algorithms.fedavg.{}=null", "optimizer_options: {amsgrad: true}", ""),
 ])  # fmt: skip
 def test_sets_one_option_of_an_optimiser(tmp_path: Path, key: str, setting: str, old: str, new: str) -> None:
     edited = read(tmp_path, text=ADAM.replace(old, new))
     assert read(tmp_path, setting.format(key), text=ADAM).runs == edited.runs != read(tmp_path, text=ADAM).runs
+
+
+@pytest.mark.parametrize("keys", ["optimizer_options.amsgrad: true", "optimizer_options: {amsgrad: true}"])
+def test_setting_wins_over_a_dotted_key_of_an_entry(tmp_path: Path, keys: str) -> None:
+    text = ADAM.replace("optimizer_options: {amsgrad: true}", f"{keys}, optimizer_options.eps: 0.125")
+    run = read(tmp_path, "algorithms.fedavg.optimizer_options.eps=0.25", text=text).runs[0]
+    assert json.loads(run.workload.optimiser_options) == {"amsgrad": True, "eps": 0.25}
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_axis_of_a_section_keeps_the_axis_of_its_key(tmp_path: Path, order: int) -> None:
+    network = "{preset: star, workers: 3, links: {bandwidth: 7 Mbit/s, rtt: 20 ms}}"
+    axes = ["network.links.bandwidth: [1 Mbit/s, 2 Mbit/s]", f"network: {{three: {network}}}"]
+    sweep = read(tmp_path, "algorithms=[ssgd]", text=f"{EXPERIMENT}matrix: {{{', '.join(axes[::order])}}}")
+    networks = [run.network for run in sweep.runs]
+    assert [(len(network.workers), network.links[0].forward.rate) for network in networks] == [(3, 1e6), (3, 2e6)]
+
+
+@pytest.mark.parametrize(("axes", "message"), [
+    ("compute.step: [1 ms, 2 ms], kind: {a: {compute.step: 5 ms}}", 'the axis "compute.step" also sets compute.step'),
+    ("a: {x: {algorithms.FedAvg.lr: 1}}, b: {y: {algorithms.fedavg.lr: 2}}", 'the axis "a" also sets'),
+    ("algorithms.fedavg.optimizer_options.eps: [1], algorithms.fedavg.optimiser_options.eps: [2]", "are aliases"),
+])  # fmt: skip
+def test_two_axes_may_not_set_one_key(tmp_path: Path, axes: str, message: str) -> None:
+    with pytest.raises(UserError, match=message):
+        read(tmp_path, text=f"{ADAM}matrix: {{{axes}}}")
 
 
 def test_sweeps_one_option_of_an_entry(tmp_path: Path) -> None:
@@ -113,6 +142,7 @@ def test_sets_keys_of_a_named_network_and_axes(tmp_path: Path) -> None:
         ("seeds=[1", "--set seeds:1: invalid YAML"),
         ("compute.step.base=1", "--set compute.step.base=1: cannot set base because compute.step is"),
         ("algorithms.netmax.lr=1", '--set algorithms.netmax.lr=1: "netmax" is not the label of an algorithm'),
+        ("algorithms.fedavgg.optimizer_options.eps=1", '--set algorithms.fedavgg.optimizer_options.eps=1: "fedavgg" '),
         ("horizon=null", "--set: horizon: missing required key"),
         ("algorithms[7].lr=1", "--set algorithms[7].lr=1: cannot set [7] because algorithms is a list of length 2"),
         ("algorithms=[streamed_aggregation: {levels: true}]", "--set: algorithms[0].streamed_aggregation.levels: true"),
