@@ -161,9 +161,11 @@ def format_break_even_result(sweep: Publication, alone: Publication) -> str:
     others = [items for other, items in points.items() if other != label]
     num_faster = sum(any(point.is_faster for point in items) for items in others)
     if num_faster:
-        rest = f"Of the other {len(others)} entries, {num_faster} beat the single worker at one or more bandwidths."
+        rest = f"Of the other {len(others)} entries, {num_faster} reach {MAIN_TARGET:.0%} significantly sooner"
+        rest += " than the single worker at one or more bandwidths."
     else:
-        rest = f"None of the other {len(others)} entries beats the single worker at any bandwidth."
+        rest = f"None of the other {len(others)} entries reaches {MAIN_TARGET:.0%} significantly sooner"
+        rest += " than the single worker at any bandwidth."
     return f"{verdict} {rest}\n\n{_describe_optimisers(sweep, alone)}"
 
 

@@ -147,7 +147,8 @@ def test_headline_judges_by_the_fastest_single_worker():
     assert "with SGD, Adam and Muon, and it is fastest with Muon." in headline
     assert re.search(r"at most 0\.80x \[.*\] over that worker, and 3\.00x \[.*\] over one that also", headline)
     result = page.format_break_even_result(sweep, alone)
-    assert "200 s instead of 400 s" in result and "None of the other 7 entries beats" in result
+    assert "200 s instead of 400 s" in result
+    assert "None of the other 7 entries reaches 86% significantly sooner" in result
 
 
 def test_result_gives_the_verdict_at_every_ratio_and_target():
