@@ -85,6 +85,27 @@ def test_axis_of_a_section_keeps_the_axis_of_its_key(tmp_path: Path, order: int)
     assert [(len(network.workers), network.links[0].forward.rate) for network in networks] == [(3, 1e6), (3, 2e6)]
 
 
+def test_axis_of_all_links_keeps_the_axis_of_one(tmp_path: Path) -> None:
+    links = ", ".join(f"{{between: [{site}, hub], bandwidth: 7 Mbit/s, rtt: 20 ms}}" for site in "ab")
+    sites = "a: {hosts: [w1]}, b: {hosts: [w2]}, hub: {hosts: [server]}"
+    network = f"network: {{sites: {{{sites}}}, links: [{links}], server: server}}\n"
+    axes = 'matrix: {"network.links[0].bandwidth": [1 Mbit/s], network.links.bandwidth: [2 Mbit/s]}'
+    run = read(tmp_path, text=network + EXPERIMENT.partition("\n")[2] + axes).runs[0]
+    assert [link.forward.rate for link in run.network.links] == [1e6, 2e6]
+
+
+def test_unrelated_axes_keep_their_order(tmp_path: Path) -> None:
+    text = EXPERIMENT.replace("rtt: 20 ms", "rtt: 20 ms, up: {bandwidth: 5 Mbit/s}")
+    axes = "matrix: {network.links.down.bandwidth: [20 Mbit/s], network.links.bandwidth: [1 Mbit/s]}"
+    link = read(tmp_path, text=text + axes).runs[0].network.links[0]
+    assert {link.forward.rate, link.backward.rate} == {1e6, 20e6}
+
+
+def test_two_axes_may_agree_on_one_key(tmp_path: Path) -> None:
+    axes = "matrix: {a: {x: {workload.lr: 0.5}}, b: {y: {workload.lr: 0.5}}}"
+    assert read(tmp_path, text=EXPERIMENT + axes).runs[0].workload.lr == 0.5
+
+
 @pytest.mark.parametrize(("axes", "message"), [
     ("compute.step: [1 ms, 2 ms], kind: {a: {compute.step: 5 ms}}", 'the axis "compute.step" also sets compute.step'),
     ("a: {x: {algorithms.FedAvg.lr: 1}}, b: {y: {algorithms.fedavg.lr: 2}}", 'the axis "a" also sets'),
