@@ -116,6 +116,12 @@ def test_two_axes_may_not_set_one_key(tmp_path: Path, axes: str, message: str) -
         read(tmp_path, text=f"{ADAM}matrix: {{{axes}}}")
 
 
+@pytest.mark.parametrize("keys", ["optimiser_options: {eps: 1}", "optimizer: adam, optimiser: adamw"])
+def test_entry_may_not_have_both_spellings(tmp_path: Path, keys: str) -> None:
+    with pytest.raises(UserError, match=r"x\.yaml:4: algorithms\[0\]\.fedavg\.optimiser.*are aliases"):
+        read(tmp_path, text=ADAM.replace("{amsgrad: true}", f"{{amsgrad: true}}, {keys}"))
+
+
 def test_sweeps_one_option_of_an_entry(tmp_path: Path) -> None:
     text = ADAM + "matrix: {algorithms.fedavg.optimizer_options.eps: [0.125, 0.25]}"
     options = [json.loads(run.workload.optimiser_options) for run in read(tmp_path, text=text).runs]
