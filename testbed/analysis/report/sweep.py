@@ -12,7 +12,7 @@ from testbed.analysis.measures.algorithm_summary import describe_interval
 from testbed.analysis.measures.time_intervals import FloatArray
 from testbed.analysis.report.plotly_helpers import Chart, build_figure, build_log_axis, escape
 from testbed.analysis.sweep import MAX_ALGORITHMS_SHOWN, SweepSummary, group_by_leader
-from testbed.analysis.text.axis_labels import format_axis, format_configuration, format_score_label, format_time_label
+from testbed.analysis.text.axis_labels import choose_x_axis, format_axis, format_configuration, format_score_label, format_time_label
 from testbed.analysis.text.link_speed import format_bandwidth
 
 MAX_PANELS = 12
@@ -40,15 +40,15 @@ def list_plotted(sweep: SweepSummary) -> list[str]:
 def list_panels(sweep: SweepSummary) -> list[Panel]:
     """Return the times to target, or else the final scores, along the axis with the most values."""
     axes, labels = sweep.axes, list_plotted(sweep)
-    x_axis = max(axes, key=lambda axis: len(axes[axis]))
-    x_label, ticks = format_axis(x_axis, axes[x_axis], sweep.axis_links.get(x_axis, ""))
+    x_axis, x_values = choose_x_axis(sweep)
+    x_label, ticks = format_axis(x_axis, x_values, sweep.axis_links.get(x_axis, ""))
     panels: dict[str, dict[str, FloatArray]] = {}
     for values, summary in sweep.configs:
         fixed = {axis: values[axis] for axis in axes if axis != x_axis}
         series = panels.setdefault(format_configuration(fixed, sweep.axis_links), {})
         for row in (row for row in summary.algorithms if row.algorithm in labels):
             times = series.setdefault(row.algorithm, np.full((len(ticks), 3), np.nan))
-            times[axes[x_axis].index(values[x_axis])] = sweep.get_plotted(summary, row)
+            times[x_values.index(values[x_axis])] = sweep.get_plotted(summary, row)
     return [Panel(title, x_label, ticks, series) for title, series in panels.items()]
 
 

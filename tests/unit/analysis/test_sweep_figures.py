@@ -1,11 +1,14 @@
 """The figures of a sweep put points at their values, in the table's units, and mark a clipped interval."""
 
+from dataclasses import replace
+
 import numpy as np
 import pytest
 
 from testbed.analysis.figures.paper.along_sweep import plot_sweep_speedups
 from testbed.analysis.figures.sweeps.panels import ARROWHEADS
 from testbed.analysis.figures.sweeps.sweep import plot_sweep
+from testbed.analysis.report.sweep import list_panels
 from testbed.analysis.report.sweep import plot_sweep as plot_report_sweep
 from testbed.analysis.text.axis_labels import format_axis
 from testbed.runner.reporting.stored_runs import compare_directory
@@ -44,6 +47,28 @@ def test_report_has_the_same_points_and_no_miss_hides_another(comparison):
     assert [list(trace.x) for trace in traces if trace.marker.symbol == "arrow-up"] == [[], [1]]
     first, second = (trace.marker.size[0] for trace in traces if trace.marker.symbol == "triangle-up-open")
     assert first < second and "ends in an arrow" in note
+
+
+@pytest.mark.parametrize(
+    ("values", "ticks", "position_of_last"),
+    [
+        (["1 Mbit/s", "1 Gbit/s", "5 Mbit/s"], ["1", "5", "1000"], 1),
+        (["10", "100", "2"], ["2", "10", "100"], 0),
+        (["100", "10", "2"], ["100", "10", "2"], 2),
+        (["10", "none", "2"], ["10", "none", "2"], 2),
+    ],
+)
+def test_lines_do_not_double_back_along_a_numeric_axis(comparison, values, ticks, position_of_last):
+    summaries = [summary for _, summary in comparison.sweep.configs]  # only the last misses the target
+    configs = tuple(({"bandwidth": value}, summary) for value, summary in zip(values, summaries, strict=True))
+    sweep = replace(comparison.sweep, configs=configs)
+    (axes,) = plot_sweep(sweep, [results for _, results in comparison.configs]).axes
+    assert [label.get_text() for label in axes.get_xticklabels()] == ticks
+    misses = [line for line in axes.lines if line.get_marker() == "^" and line.get_markerfacecolor() == "none"]
+    assert {x for line in misses for x in line.get_xdata()} == {position_of_last}
+    (panel,) = list_panels(sweep)
+    assert panel.ticks == ticks
+    assert np.isinf(panel.series["fedavg"][:, 0]).nonzero()[0].tolist() == [position_of_last]
 
 
 @pytest.mark.parametrize(

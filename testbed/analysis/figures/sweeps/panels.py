@@ -15,7 +15,7 @@ from testbed.analysis.figures.drawing import paper_layout as paper
 from testbed.analysis.figures.drawing.paper_layout import LABEL_SIZE, SMALL_SIZE, FigureLike
 from testbed.analysis.figures.drawing.styles import Style, assign_styles
 from testbed.analysis.sweep import SweepSummary
-from testbed.analysis.text.axis_labels import format_axis, format_configuration
+from testbed.analysis.text.axis_labels import choose_x_axis, format_axis, format_configuration
 
 COLUMNS = 3
 """Panels per row at page width."""
@@ -37,19 +37,15 @@ def count_panels(sweep: SweepSummary) -> int:
     return math.prod(sizes[:-1])
 
 
-def _choose_x_axis(sweep: SweepSummary) -> str:
-    matrix = sweep.axes
-    return max(matrix, key=lambda axis: len(matrix[axis]))
-
-
 def tabulate_points(sweep: SweepSummary, points: Sequence[tuple[float, ...]]) -> pd.DataFrame:
     """Return the algorithm, panel, x, value, low and high of `points`, which are in the order of the sweep's frame."""
-    matrix, x_axis = sweep.axes, _choose_x_axis(sweep)
+    matrix = sweep.axes
+    x_axis, x_values = choose_x_axis(sweep)
     cells = list(product(*(values for axis, values in matrix.items() if axis != x_axis)))
     rows = []
     for values, summary in sweep.configs:
         panel = cells.index(tuple(values[axis] for axis in matrix if axis != x_axis))
-        rows += [(row.algorithm, panel, matrix[x_axis].index(values[x_axis])) for row in summary.algorithms]
+        rows += [(row.algorithm, panel, x_values.index(values[x_axis])) for row in summary.algorithms]
     frame = pd.DataFrame(rows, columns=["algorithm", "panel", "x"])
     return frame.join(pd.DataFrame(points, columns=["value", "low", "high"], dtype=float))
 
@@ -58,8 +54,9 @@ def add_sweep_panels(
     fig: FigureLike, sweep: SweepSummary, frame: pd.DataFrame, columns: int
 ) -> list[tuple[Axes, pd.DataFrame]]:
     """Add the panels with their titles and their x-axis, and return each with its rows of `tabulate_points`."""
-    matrix, x_axis = sweep.axes, _choose_x_axis(sweep)
-    label, ticks = format_axis(x_axis, matrix.pop(x_axis), sweep.axis_links.get(x_axis, ""))
+    x_axis, x_values = choose_x_axis(sweep)
+    matrix = {axis: values for axis, values in sweep.axes.items() if axis != x_axis}
+    label, ticks = format_axis(x_axis, x_values, sweep.axis_links.get(x_axis, ""))
     cells = list(product(*matrix.values()))
     grid = paper.add_panels(fig, len(cells), columns, sharex=True, sharey=True)
     for panel, fixed in zip(grid, cells, strict=True):
