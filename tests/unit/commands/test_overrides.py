@@ -122,6 +122,11 @@ def test_entry_may_not_have_both_spellings(tmp_path: Path, keys: str) -> None:
         read(tmp_path, text=ADAM.replace("{amsgrad: true}", f"{{amsgrad: true}}, {keys}"))
 
 
+def test_mapping_keeps_an_earlier_dotted_key(tmp_path: Path) -> None:
+    text = ADAM.replace("{fedavg: {", "{fedavg: {optimizer_options.eps: 0.25, ")
+    assert json.loads(read(tmp_path, text=text).runs[0].workload.optimiser_options) == {"amsgrad": True, "eps": 0.25}
+
+
 def test_sweeps_one_option_of_an_entry(tmp_path: Path) -> None:
     text = ADAM + "matrix: {algorithms.fedavg.optimizer_options.eps: [0.125, 0.25]}"
     options = [json.loads(run.workload.optimiser_options) for run in read(tmp_path, text=text).runs]
