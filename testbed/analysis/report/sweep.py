@@ -12,7 +12,13 @@ from testbed.analysis.measures.algorithm_summary import describe_interval
 from testbed.analysis.measures.time_intervals import FloatArray
 from testbed.analysis.report.plotly_helpers import Chart, build_figure, build_log_axis, escape
 from testbed.analysis.sweep import MAX_ALGORITHMS_SHOWN, SweepSummary, group_by_leader
-from testbed.analysis.text.axis_labels import choose_x_axis, format_axis, format_configuration, format_score_label, format_time_label
+from testbed.analysis.text.axis_labels import (
+    choose_x_axis,
+    format_axis,
+    format_configuration,
+    format_score_label,
+    format_time_label,
+)
 from testbed.analysis.text.link_speed import format_bandwidth
 
 MAX_PANELS = 12

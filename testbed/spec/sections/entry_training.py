@@ -3,7 +3,7 @@
 The keys are merged into the `workload` section, which is then validated again. They therefore accept the same values.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -12,7 +12,7 @@ from pydantic import ValidationError
 from testbed.api.update_rule import UpdateRuleOptions
 from testbed.spec.catalogue import AlgorithmSchema, Context
 from testbed.spec.parsing.diagnostics import field_error
-from testbed.spec.parsing.key_aliases import ALIASES, PREFERRED_KEYS
+from testbed.spec.parsing.key_aliases import ALIASES, PREFERRED_KEYS, canonicalise
 from testbed.spec.run import AlgorithmConfig, Workload
 from testbed.spec.sections.optimiser import check_own_rate
 from testbed.spec.sections.workload import WorkloadSection
@@ -26,17 +26,30 @@ MOMENTUM_OPTIMISERS = ("sgd", "nesterov")
 
 def is_training_key(key: str, config: AlgorithmConfig) -> bool:
     """Return whether a key of an entry or of its search space overrides the workload, rather than a hyperparameter."""
-    name = key.partition(".")[0]
-    return name not in config.shadowed and PREFERRED_KEYS.get(name, name) in TRAINING_KEYS and name != "batch"
+    name, _, option = key.partition(".")
+    keys = (OPTIONS,) if option else TRAINING_KEYS
+    return name not in config.shadowed and PREFERRED_KEYS.get(name, name) in keys and name != "batch"
+
+
+def find_duplicate_keys(values: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    """Yield the pairs of training keys that are aliases, or that set the same option of the optimiser."""
+    seen: dict[str, str] = {}
+    for key, value in values.items():
+        options = value if isinstance(value, dict) else ()
+        for path in (key, *(f"{key}.{option}" for option in options)):
+            if (first := seen.setdefault(canonicalise(path), key)) != key:
+                yield first, key
+                break
 
 
 def add_training_keys(config: AlgorithmConfig, values: Mapping[str, Any]) -> AlgorithmConfig:
     """Return an entry with further training keys. A key such as `optimizer_options.eps` sets one option."""
     training = dict(config.training or {})
-    for path, value in values.items():
-        name, _, option = path.partition(".")
-        key = PREFERRED_KEYS.get(name, name)
-        training[key] = {**training.get(key, {}), option: value} if option else value
+    training |= {PREFERRED_KEYS.get(key, key): value for key, value in values.items() if "." not in key}
+    options = {key.partition(".")[2]: value for key, value in values.items() if "." in key}
+    mapping = training.get(OPTIONS) or {}
+    if options and isinstance(mapping, dict):  # other values are refused with the workload's message
+        training[OPTIONS] = mapping | options
     return replace(config, training=training or None)
 
 

@@ -85,12 +85,15 @@ def test_axis_of_a_section_keeps_the_axis_of_its_key(tmp_path: Path, order: int)
     assert [(len(network.workers), network.links[0].forward.rate) for network in networks] == [(3, 1e6), (3, 2e6)]
 
 
-def test_axis_of_all_links_keeps_the_axis_of_one(tmp_path: Path) -> None:
+@pytest.mark.parametrize("axes", [
+    '"network.links[0].bandwidth": [1 Mbit/s], network.links.bandwidth: [2 Mbit/s]',
+    '"network.links[0].forward.bandwidth": [1 Mbit/s], network.links.forward: {x: {bandwidth: 2 Mbit/s}}',
+])  # fmt: skip
+def test_axis_of_all_links_keeps_the_axis_of_one(tmp_path: Path, axes: str) -> None:
     links = ", ".join(f"{{between: [{site}, hub], bandwidth: 7 Mbit/s, rtt: 20 ms}}" for site in "ab")
     sites = "a: {hosts: [w1]}, b: {hosts: [w2]}, hub: {hosts: [server]}"
     network = f"network: {{sites: {{{sites}}}, links: [{links}], server: server}}\n"
-    axes = 'matrix: {"network.links[0].bandwidth": [1 Mbit/s], network.links.bandwidth: [2 Mbit/s]}'
-    run = read(tmp_path, text=network + EXPERIMENT.partition("\n")[2] + axes).runs[0]
+    run = read(tmp_path, text=network + EXPERIMENT.partition("\n")[2] + f"matrix: {{{axes}}}").runs[0]
     assert [link.forward.rate for link in run.network.links] == [1e6, 2e6]
 
 
@@ -116,10 +119,40 @@ def test_two_axes_may_not_set_one_key(tmp_path: Path, axes: str, message: str) -
         read(tmp_path, text=f"{ADAM}matrix: {{{axes}}}")
 
 
-@pytest.mark.parametrize("keys", ["optimiser_options: {eps: 1}", "optimizer: adam, optimiser: adamw"])
-def test_entry_may_not_have_both_spellings(tmp_path: Path, keys: str) -> None:
-    with pytest.raises(UserError, match=r"x\.yaml:4: algorithms\[0\]\.fedavg\.optimiser.*are aliases"):
-        read(tmp_path, text=ADAM.replace("{amsgrad: true}", f"{{amsgrad: true}}, {keys}"))
+@pytest.mark.parametrize("settings", [[], ["algorithms.fedavg.optimizer_options.eps=0.25"]])
+@pytest.mark.parametrize("keys", [
+    "optimiser_options: {eps: 1}", "optimizer: adam, optimiser: adamw", "optimizer_options.amsgrad: false",
+    "optimizer_options.maximize: true, optimiser_options.maximize: false",
+])  # fmt: skip
+def test_entry_may_not_set_a_key_twice(tmp_path: Path, keys: str, settings: list[str]) -> None:
+    with pytest.raises(UserError, match=r"x\.yaml:4: algorithms\[0\]\.fedavg.*duplicate key"):
+        read(tmp_path, *settings, text=ADAM.replace("{amsgrad: true}", f"{{amsgrad: true}}, {keys}"))
+
+
+def test_dotted_key_does_not_hide_a_setting_of_all_options(tmp_path: Path) -> None:
+    text = ADAM.replace("optimizer_options: {amsgrad: true}", "optimizer_options.eps: 0.25")
+    with pytest.raises(UserError, match="already sets this"):
+        read(tmp_path, "algorithms.fedavg.optimizer_options={eps: 0.125}", text=text)
+
+
+def test_sets_the_optimiser_of_an_entry_in_the_other_spelling(tmp_path: Path) -> None:
+    text = ADAM.replace("{fedavg: {", "{fedavg: {lr: 0.01, optimiser: adam, ")
+    assert read(tmp_path, "algorithms.fedavg.optimizer=adamw", text=text).runs[0].workload.optimiser == "adamw"
+
+
+def test_dotted_key_beside_options_that_are_no_mapping(tmp_path: Path) -> None:
+    text = ADAM.replace("optimizer_options: {amsgrad: true}", "optimizer_options.eps: 0.25, optimizer_options: null")
+    assert json.loads(read(tmp_path, text=text).runs[0].workload.optimiser_options) == {"eps": 0.25}
+    with pytest.raises(UserError, match="expected keyword arguments"):
+        read(tmp_path, text=text.replace("null", "3"))
+    with pytest.raises(UserError, match="not a hyperparameter"):
+        read(tmp_path, text=text.replace("optimizer_options.eps", "optimizer.eps"))
+
+
+def test_axis_of_a_section_is_recognised_under_another_spelling_of_its_label(tmp_path: Path) -> None:
+    axes = "algorithms.FedAvg.optimizer_options.eps: [0.25], algorithms.fedavg.optimizer_options: {a: {maximize: true}}"
+    run = read(tmp_path, text=f"{ADAM}matrix: {{{axes}}}").runs[0]
+    assert json.loads(run.workload.optimiser_options) == {"eps": 0.25, "maximize": True}
 
 
 def test_mapping_keeps_an_earlier_dotted_key(tmp_path: Path) -> None:
