@@ -111,6 +111,7 @@ def test_two_axes_may_agree_on_one_key(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(("axes", "message"), [
     ("compute.step: [1 ms, 2 ms], kind: {a: {compute.step: 5 ms}}", 'the axis "compute.step" also sets compute.step'),
+    ("a: {x: {algorithms.fedavg.optimizer: adam}}, b: {y: {algorithms.fedavg.optimiser: adamw}}", '"a" also sets'),
     ("a: {x: {algorithms.FedAvg.lr: 1}}, b: {y: {algorithms.fedavg.lr: 2}}", 'the axis "a" also sets'),
     ("algorithms.fedavg.optimizer_options.eps: [1], algorithms.fedavg.optimiser_options.eps: [2]", "are aliases"),
 ])  # fmt: skip
