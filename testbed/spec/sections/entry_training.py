@@ -26,30 +26,33 @@ MOMENTUM_OPTIMISERS = ("sgd", "nesterov")
 
 def is_training_key(key: str, config: AlgorithmConfig) -> bool:
     """Return whether a key of an entry or of its search space overrides the workload, rather than a hyperparameter."""
-    name, _, option = key.partition(".")
-    keys = (OPTIONS,) if option else TRAINING_KEYS
-    return name not in config.shadowed and PREFERRED_KEYS.get(name, name) in keys and name != "batch"
+    name = key.partition(".")[0]
+    return name not in config.shadowed and PREFERRED_KEYS.get(name, name) in TRAINING_KEYS and name != "batch"
 
 
-def find_duplicate_keys(values: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
-    """Yield the pairs of training keys that are aliases, or that set the same option of the optimiser."""
+def find_duplicate_keys(values: Mapping[str, Any]) -> Iterator[tuple[str, str, str]]:
+    """Yield each training key that sets a value again, with the other key and the path of that value."""
     seen: dict[str, str] = {}
-    for key, value in values.items():
-        options = value if isinstance(value, dict) else ()
-        for path in (key, *(f"{key}.{option}" for option in options)):
+    for key in sorted(values, key=lambda key: "." in key):
+        items = values[key] if isinstance(values[key], dict) else ()
+        paths = [key, *(f"{key}.{item}" for item in items)]
+        name = canonicalise(key.partition(".")[0])
+        if name in seen and not isinstance(values[seen[name]], dict | None):  # a dotted key would replace this value
+            paths.append(name)
+        for path in paths:
             if (first := seen.setdefault(canonicalise(path), key)) != key:
-                yield first, key
+                yield key, first, path
                 break
 
 
 def add_training_keys(config: AlgorithmConfig, values: Mapping[str, Any]) -> AlgorithmConfig:
     """Return an entry with further training keys. A key such as `optimizer_options.eps` sets one option."""
     training = dict(config.training or {})
-    training |= {PREFERRED_KEYS.get(key, key): value for key, value in values.items() if "." not in key}
-    options = {key.partition(".")[2]: value for key, value in values.items() if "." in key}
-    mapping = training.get(OPTIONS) or {}
-    if options and isinstance(mapping, dict):  # other values are refused with the workload's message
-        training[OPTIONS] = mapping | options
+    for path in sorted(values, key=lambda path: "." in path):  # a mapping before its items
+        name, _, option = path.partition(".")
+        key = PREFERRED_KEYS.get(name, name)
+        mapping = training[key] if isinstance(training.get(key), dict) else {}
+        training[key] = {**mapping, option: values[path]} if option else values[path]
     return replace(config, training=training or None)
 
 

@@ -120,7 +120,9 @@ def test_two_axes_may_not_set_one_key(tmp_path: Path, axes: str, message: str) -
         read(tmp_path, text=f"{ADAM}matrix: {{{axes}}}")
 
 
-@pytest.mark.parametrize("settings", [[], ["algorithms.fedavg.optimizer_options.eps=0.25"]])
+@pytest.mark.parametrize(
+    "settings", [[], ["algorithms.fedavg.optimizer_options.eps=0.25"], ["workload.optimiser=adam"]]
+)
 @pytest.mark.parametrize("keys", [
     "optimiser_options: {eps: 1}", "optimizer: adam, optimiser: adamw", "optimizer_options.amsgrad: false",
     "optimizer_options.maximize: true, optimiser_options.maximize: false",
@@ -130,24 +132,36 @@ def test_entry_may_not_set_a_key_twice(tmp_path: Path, keys: str, settings: list
         read(tmp_path, *settings, text=ADAM.replace("{amsgrad: true}", f"{{amsgrad: true}}, {keys}"))
 
 
-def test_dotted_key_does_not_hide_a_setting_of_all_options(tmp_path: Path) -> None:
-    text = ADAM.replace("optimizer_options: {amsgrad: true}", "optimizer_options.eps: 0.25")
-    with pytest.raises(UserError, match="already sets this"):
-        read(tmp_path, "algorithms.fedavg.optimizer_options={eps: 0.125}", text=text)
+@pytest.mark.parametrize(("value", "options"), [("{maximize: true}", {"maximize": True}), ("null", {})])
+def test_setting_of_all_options_replaces_dotted_keys(tmp_path: Path, value: str, options: dict) -> None:
+    text = ADAM.replace("optimizer_options: {amsgrad: true}", "optimiser_options.eps: 0.25")
+    run = read(tmp_path, f"algorithms.fedavg.optimizer_options={value}", text=text).runs[0]
+    assert json.loads(run.workload.optimiser_options) == {"eps": 0.5, **options}  # the workload's eps
 
 
-def test_sets_the_optimiser_of_an_entry_in_the_other_spelling(tmp_path: Path) -> None:
-    text = ADAM.replace("{fedavg: {", "{fedavg: {lr: 0.01, optimiser: adam, ")
-    assert read(tmp_path, "algorithms.fedavg.optimizer=adamw", text=text).runs[0].workload.optimiser == "adamw"
+@pytest.mark.parametrize(("settings", "optimiser"), [
+    (["optimizer=adamw"], "adamw"), (["optimizer=null"], "adam"), (["optimizer=adam", "optimiser=adamw"], "adamw"),
+])  # fmt: skip
+def test_sets_the_optimiser_of_an_entry_in_the_other_spelling(tmp_path: Path, settings: list, optimiser: str) -> None:
+    text = ADAM.replace("optimizer_options: {amsgrad: true}", "lr: 0.01, optimiser: sgd")
+    run = read(tmp_path, *(f"algorithms.fedavg.{setting}" for setting in settings), text=text).runs[0]
+    assert run.workload.optimiser == optimiser
+
+
+def test_dotted_key_sets_an_item_of_any_mapping(tmp_path: Path) -> None:
+    dotted, nested = (
+        ADAM.replace("{fedavg: {", f"{{fedavg: {{{key}, ") for key in ("lr_drops.50%: 0.5", "lr_drops: {50%: 0.5}")
+    )
+    assert read(tmp_path, text=dotted).runs == read(tmp_path, text=nested).runs != read(tmp_path, text=ADAM).runs
 
 
 def test_dotted_key_beside_options_that_are_no_mapping(tmp_path: Path) -> None:
     text = ADAM.replace("optimizer_options: {amsgrad: true}", "optimizer_options.eps: 0.25, optimizer_options: null")
     assert json.loads(read(tmp_path, text=text).runs[0].workload.optimiser_options) == {"eps": 0.25}
-    with pytest.raises(UserError, match="expected keyword arguments"):
+    with pytest.raises(UserError, match="duplicate key"):
         read(tmp_path, text=text.replace("null", "3"))
-    with pytest.raises(UserError, match="not a hyperparameter"):
-        read(tmp_path, text=text.replace("optimizer_options.eps", "optimizer.eps"))
+    with pytest.raises(UserError, match="duplicate key"):
+        read(tmp_path, text=text.replace("optimizer_options.eps", "optimizer: adam, optimizer.eps"))
 
 
 def test_axis_of_a_section_is_recognised_under_another_spelling_of_its_label(tmp_path: Path) -> None:
