@@ -37,7 +37,7 @@ def find_duplicate_keys(values: Mapping[str, Any]) -> Iterator[tuple[str, str, s
         items = values[key] if isinstance(values[key], dict) else ()
         paths = [key, *(f"{key}.{item}" for item in items)]
         name = canonicalise(key.partition(".")[0])
-        if name in seen and not isinstance(values[seen[name]], dict | None):  # a dotted key would replace this value
+        if name in seen and not isinstance(values[seen[name]], dict):  # a dotted key would replace this value
             paths.append(name)
         for path in paths:
             if (first := seen.setdefault(canonicalise(path), key)) != key:
@@ -60,7 +60,16 @@ def get_training_value(keys: Mapping[str, Any], path: str) -> Any:
     """Return the value of a key such as `clip` or `optimizer_options.eps` among some training keys, or None."""
     name, _, option = path.partition(".")
     value = keys.get(PREFERRED_KEYS.get(name, name), keys.get(ALIASES.get(name, name)))
-    return (value or {}).get(option) if option else value
+    if not option:
+        return value
+    return value.get(option) if isinstance(value, dict) else None
+
+
+def is_fixed(key: str, config: AlgorithmConfig) -> bool:
+    """Return whether an entry sets a training key, or removes the options to which the key belongs."""
+    is_option = canonicalise(key).startswith(canonicalise(f"{OPTIONS}."))
+    has_removed_options = config.overrides.get(OPTIONS, {}) is None
+    return get_training_value(config.overrides, key) is not None or (is_option and has_removed_options)
 
 
 def find_own_rule(schema: AlgorithmSchema, hyper: Mapping[str, Any]) -> UpdateRuleOptions | None:
@@ -140,9 +149,13 @@ class TrainingResolver:
 
     def changes_optimiser(self, config: AlgorithmConfig) -> bool:
         """Return whether an entry names another optimiser than the workload has."""
-        name = (config.training or {}).get("optimizer")
+        if "optimizer" not in config.overrides:
+            return False
+        name = config.overrides["optimizer"]
+        if name is None:  # selects the default
+            return self.section.optimiser not in ("sgd", OWN_OPTIMISER)
         same = (self.section.optimiser, self.section.written.get("optimiser", self.section.optimiser))
-        return name is not None and str(name).casefold() not in (str(item).casefold() for item in same)
+        return str(name).casefold() not in (str(item).casefold() for item in same)
 
     def find_missing_rate(self, config: AlgorithmConfig, schema: AlgorithmSchema) -> str:
         """Explain why the workload's rate does not suit an entry, or return an empty string."""

@@ -157,7 +157,8 @@ def test_dotted_key_sets_an_item_of_any_mapping(tmp_path: Path) -> None:
 
 def test_dotted_key_beside_options_that_are_no_mapping(tmp_path: Path) -> None:
     text = ADAM.replace("optimizer_options: {amsgrad: true}", "optimizer_options.eps: 0.25, optimizer_options: null")
-    assert json.loads(read(tmp_path, text=text).runs[0].workload.optimiser_options) == {"eps": 0.25}
+    with pytest.raises(UserError, match="duplicate key"):
+        read(tmp_path, text=text)
     with pytest.raises(UserError, match="duplicate key"):
         read(tmp_path, text=text.replace("null", "3"))
     with pytest.raises(UserError, match="duplicate key"):

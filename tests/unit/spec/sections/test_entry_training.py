@@ -39,6 +39,27 @@ def test_another_optimiser_inherits_no_options_and_no_rate(tmp_path):
     assert workload.weight_decay == 0.1
 
 
+def test_removed_optimiser_does_not_pass_its_rate_to_sgd(tmp_path):
+    workload = DIGITS | {"optimizer": "adam", "optimizer_options": {"amsgrad": True}}
+    with pytest.raises(UserError, match=r"workload\.lr is meant for adam, not for sgd"):
+        read_project(tmp_path, workload, algorithms=[{"fedavg": {"optimizer": None}}])
+    (run,) = read_project(tmp_path, workload, algorithms=[{"fedavg": {"optimizer": None, "lr": 0.3}}]).runs
+    assert (run.workload.optimiser, run.workload.optimiser_options, run.workload.lr) == ("sgd", "", 0.3)
+    (run,) = read_project(tmp_path, DIGITS, algorithms=[{"fedavg": {"optimizer": None}}]).runs
+    assert run.workload.optimiser == "sgd"
+
+
+@pytest.mark.parametrize(("entry", "key", "message"), [
+    ({"optimizer_options": None}, "optimizer_options.eps", "is also set in the entry"),
+    ({"optimizer": "adamw"}, "optimizer.eps", "optimizer.eps: "),
+    ({"clip": 1}, "clip.norm", "clip.norm: "),
+])  # fmt: skip
+def test_search_of_an_item_needs_a_mapping(tmp_path, entry, key, message):
+    tune = {"trials": 2, "space": {"fedavg": {key: [0.1, 0.2]}}}
+    with pytest.raises(UserError, match=message):
+        read_project(tmp_path, ADAM, algorithms=[{"fedavg": entry}], tune=tune)
+
+
 def test_a_hyperparameter_keeps_its_name(tmp_path):
     (run,) = read_project(tmp_path, DIGITS, algorithms=[{"centralised": {"batch_size": 64}}]).runs
     assert (run.algorithm.hyper, run.workload.batch_size) == ({"batch_size": 64}, 4)
