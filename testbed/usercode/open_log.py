@@ -181,7 +181,7 @@ class OpenedFiles:
                     opened.inputs[path] += f" {event.stamp}"
             elif event.kind == LINK and os.path.islink(path) and _resolve_parent(path) not in opened.outputs:
                 opened.links.add(path)
-            elif event.kind == LIST:
+            elif event.kind == LIST and not os.path.isfile(path):
                 opened.listings.setdefault(path, list(filter(None, event.stamp.split("/"))))
         ignored = {event.path for event in events if event.kind == _IGNORED}
         opened.inputs = {path: stamp for path, stamp in opened.inputs.items() if os.path.realpath(path) not in ignored}

@@ -1,4 +1,4 @@
-"""Tests that reading samples does not wait for the monitor, while other opens are still recorded."""
+"""Which opens wait for the monitor, and what its log says about them."""
 
 import json
 import subprocess
@@ -6,7 +6,8 @@ import sys
 
 import pytest
 
-from testbed.usercode.open_monitor import STARTED
+from testbed.usercode.open_log import OpenedFiles, OpenEvent
+from testbed.usercode.open_monitor import LIST, STARTED
 from tests.support.timeout import TIMEOUT
 
 SCRIPT = """
@@ -39,3 +40,11 @@ def test_only_the_reads_of_a_pause_bypass_the_monitor(tmp_path):
     if [STARTED, ""] not in events:
         pytest.skip("the kernel does not report opens")
     assert [event for event in events if event[1]] == [["read", "later"], ["read", "terminal"], ["write", "output"]]
+
+
+def test_attempt_to_list_a_file_is_no_listing(tmp_path):
+    """A missing directory is one, because its later files would be inputs."""
+    (tmp_path / "sample").touch()
+    stamps = {tmp_path: "sample", tmp_path / "sample": "", tmp_path / "missing": ""}
+    opened = OpenedFiles.from_events([OpenEvent("run", LIST, str(path), stamp) for path, stamp in stamps.items()])
+    assert opened.listings == {str(tmp_path): ["sample"], str(tmp_path / "missing"): []}

@@ -46,7 +46,7 @@ class _Samples:
             array.tobytes() if array is not None else leaf if isinstance(leaf, (str, bytes)) else repr(leaf)
             for leaf, array in zip(leaves, arrays, strict=True)
         ]
-        if any(array is None and " at 0x" in text for array, text in zip(arrays, map(str, leaves), strict=True)):
+        if any(array is None and " at 0x" in str(leaf) for leaf, array in zip(leaves, arrays, strict=True)):
             contents.append(str(index))  # an address may be used again, and says nothing about the content
         numbers = np.concatenate([np.empty(0), *(array.ravel() for array in arrays if array is not None)])
         has_text = any(isinstance(leaf, (str, bytes)) for leaf in leaves)

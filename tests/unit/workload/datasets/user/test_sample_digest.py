@@ -15,6 +15,8 @@ from testbed.workload.datasets.registry import (
     get_samples_digest,
 )
 from testbed.workload.datasets.user import lazy_inspection
+from testbed.workload.datasets.user.calling import load_fingerprint
+from testbed.workload.datasets.user.entries import find_entry
 from testbed.workload.datasets.user.lazy_inspection import SampleHashes, inspect_lazy
 from testbed.workload.datasets.user.refresh import refresh_custom
 from tests.support.edited_project import Project
@@ -106,6 +108,17 @@ def test_unreadable_sample_leaves_no_digest_until_it_is_repaired(directory, work
     assert compute_digests(workload)[1:] == ("", "")
     (directory / "train.txt").write_text("0.5")
     assert all(compute_digests(workload))
+
+
+def test_samples_that_a_call_reads_are_not_listed_as_directories(directory, workload):
+    (directory / "samples").mkdir()
+    for index in range(10):
+        (directory / "samples" / f"{index}.txt").write_text("0.5")
+    reading = '[file.read_text() for file in (HERE / "samples").iterdir()]'
+    (directory / "data.py").write_text(LOADER.replace('(HERE / "settings.txt").read_text()', reading))
+    refresh_custom(workload.data)
+    fingerprint = load_fingerprint(find_entry(workload.data))
+    assert [listing.path for listing in fingerprint.listings] == [str(directory / "samples")]
 
 
 def test_slow_data_has_no_digest(workload, monkeypatch):

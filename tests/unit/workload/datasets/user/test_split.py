@@ -310,6 +310,15 @@ def sorted_windows():
 
 def grouped_windows():
     return {"train": windows(), "train_groups": torch.arange(300) // 150}
+
+
+class Unprintable(torch.Tensor):
+    def __repr__(self):
+        raise AssertionError("formatting a tensor takes longer than decoding a small image")
+
+
+def unprintable():
+    return [(row.as_subclass(Unprintable), label) for row, label in plain()]
 """
 
 
@@ -330,6 +339,7 @@ def test_copies_of_a_loader_are_held_out_together(tmp_path, function):
     ("function", "rows"),
     [
         ("plain", select_documented_rows(300)),
+        ("unprintable", select_documented_rows(300)),
         ("discrete", select_documented_rows(300)),
         ("windows", range(240, 300)),
         ("sorted_windows", [*range(120, 150), *range(270, 300)]),
