@@ -10,6 +10,8 @@ from testbed.record.provenance.collect import SAMPLES_KEY
 from testbed.record.run_dir import RunDir
 from testbed.runner.cluster.handlers import _update_dataset
 from testbed.spec.run import Workload
+from testbed.usercode.open_log import OpenEvent
+from testbed.usercode.open_monitor import LIST
 from testbed.workload.datasets.registry import (
     get_dataset_digest,
     get_samples_digest,
@@ -17,6 +19,7 @@ from testbed.workload.datasets.registry import (
 from testbed.workload.datasets.user import lazy_inspection
 from testbed.workload.datasets.user.calling import load_fingerprint
 from testbed.workload.datasets.user.entries import find_entry
+from testbed.workload.datasets.user.fingerprint import take_fingerprint
 from testbed.workload.datasets.user.lazy_inspection import SampleHashes, inspect_lazy
 from testbed.workload.datasets.user.refresh import refresh_custom
 from tests.support.edited_project import Project
@@ -119,6 +122,16 @@ def test_samples_that_a_call_reads_are_not_listed_as_directories(directory, work
     refresh_custom(workload.data)
     fingerprint = load_fingerprint(find_entry(workload.data))
     assert [listing.path for listing in fingerprint.listings] == [str(directory / "samples")]
+
+
+def test_search_of_a_missing_directory_does_not_change_the_digest_of_the_inputs(directory, workload):
+    def compute_digest(*events):
+        return take_fingerprint(workload.data, list(events), (), is_lazy=True).digest
+
+    listing = OpenEvent("run", LIST, str(directory / "cublas"))
+    assert compute_digest(listing) == compute_digest()
+    (directory / "cublas").mkdir()
+    assert compute_digest(listing) != compute_digest()
 
 
 def test_slow_data_has_no_digest(workload, monkeypatch):
