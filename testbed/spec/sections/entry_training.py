@@ -66,10 +66,13 @@ def get_training_value(keys: Mapping[str, Any], path: str) -> Any:
 
 
 def is_fixed(key: str, config: AlgorithmConfig) -> bool:
-    """Return whether an entry sets a training key, or removes the options to which the key belongs."""
-    is_option = canonicalise(key).startswith(canonicalise(f"{OPTIONS}."))
-    has_removed_options = config.overrides.get(OPTIONS, {}) is None
-    return get_training_value(config.overrides, key) is not None or (is_option and has_removed_options)
+    """Return whether an entry sets or removes a training key, or removes the mapping to which the key belongs."""
+    name, _, option = key.partition(".")
+    name = PREFERRED_KEYS.get(name, name)
+    if name not in config.overrides:
+        return False
+    value = config.overrides[name]
+    return not option or value is None or (isinstance(value, dict) and option in value)
 
 
 def find_own_rule(schema: AlgorithmSchema, hyper: Mapping[str, Any]) -> UpdateRuleOptions | None:

@@ -60,6 +60,27 @@ def test_search_of_an_item_needs_a_mapping(tmp_path, entry, key, message):
         read_project(tmp_path, ADAM, algorithms=[{"fedavg": entry}], tune=tune)
 
 
+@pytest.mark.parametrize(("entry", "key", "values"), [
+    ({"clip": None}, "clip", [0.5, 2]),
+    ({"weight_decay": None}, "weight_decay", [0.01, 0.1]),
+    ({"optimiser": None}, "optimizer", ["adam", "adamw"]),
+    ({"optimizer_options": None}, "optimiser_options", [{"eps": 0.1}, {"eps": 0.2}]),
+    ({"optimizer_options": {"foreach": None}}, "optimizer_options.foreach", [True, False]),
+    ({"lr_drops": None}, "lr_drops.50%", [0.1, 0.2]),
+    ({"lr_cosine": None}, "lr_cosine", ["50%", "100%"]),
+])  # fmt: skip
+def test_key_that_an_entry_removes_is_not_searched(tmp_path, entry, key, values):
+    def plan(label):
+        tune = {"trials": 2, "space": {label: {key: values}}}
+        sweep = read_project(tmp_path, ADAM, algorithms=[{"fedavg": entry}, "ssgd"], tune=tune)
+        return sweep.configs[0].experiment.searches
+
+    searches = plan("*")
+    assert len(searches["ssgd"].space.keys() - searches["fedavg"].space.keys()) == 1
+    with pytest.raises(UserError, match="is also set in the entry of fedavg"):
+        plan("fedavg")
+
+
 def test_a_hyperparameter_keeps_its_name(tmp_path):
     (run,) = read_project(tmp_path, DIGITS, algorithms=[{"centralised": {"batch_size": 64}}]).runs
     assert (run.algorithm.hyper, run.workload.batch_size) == ({"batch_size": 64}, 4)
