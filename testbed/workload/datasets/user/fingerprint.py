@@ -102,8 +102,8 @@ def take_fingerprint(name: str, events: list[OpenEvent], variables: Iterable[str
     # A moved project keeps its names, sizes and modification times.
     versions = sorted((os.path.basename(path), files[path].rpartition("-")[0]) for path in inputs.difference(written))
     # PyTorch looks for libraries in directories that do not exist, but only in the call that imports it.
-    names = [listing.digest for listing in listings if os.path.isdir(listing.path)]
-    parts = code, digests, versions, names
+    listing_digests = [listing.digest for listing in listings if os.path.isdir(listing.path)]
+    parts = code, digests, versions, listing_digests
     return Fingerprint(
         hashlib.sha256(ascii(parts).encode()).hexdigest(), code, digests, files, tuple(listings), tuple(written)
     )
