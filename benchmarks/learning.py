@@ -3,21 +3,19 @@
     python benchmarks/learning.py [--save FILE]
 
 The experiments are in reference/learning. Flower must be in .venv/flower or on the PATH, and MNIST must be installed
-with `testbed data get mnist`. If FILE is out of date only for programs, its MNIST runs are kept, since they use none.
+with `testbed data get mnist`.
 """
 
 import os
 import subprocess
 import sys
 from argparse import ArgumentParser, RawDescriptionHelpFormatter
-from collections.abc import Sequence
 from pathlib import Path
 
 import yaml
 
 from docs.generators.learning import LearningCurve, LearningResults, format_frameworks, format_mnist
-from testbed.engines.virtual.kernel.recipe import compute_guest_digest
-from testbed.record.revisions import REVISION_LOG
+from testbed.record.json_file import read_json
 from testbed.record.tables import read_rows
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -48,22 +46,6 @@ def read_curve(run_dir: Path) -> LearningCurve:
     )
 
 
-def read_current_mnist(file: Path | None) -> Sequence[LearningCurve]:
-    """Return the MNIST curves of a stored summary whose only changes concern programs, or else none."""
-    if file is None or not file.is_file():
-        return []
-    stored = LearningResults.read(file)
-    changes = stored.list_changes()
-    if changes and all(change.startswith("engine.programs") for change in changes):
-        return stored.mnist
-    return []
-
-
-def measure_mnist(results: Path) -> list[LearningCurve]:
-    run_experiment("mnist", results)
-    return [read_curve(run) for run in sorted(results.glob("mnist/fedavg/seed=*"))]
-
-
 def main() -> None:
     """Run both experiments and print their tables."""
     parser = ArgumentParser(description=__doc__, formatter_class=RawDescriptionHelpFormatter)
@@ -73,12 +55,14 @@ def main() -> None:
     if args.save and (args.save.is_dir() or not args.save.parent.is_dir()):
         parser.error(f"--save: cannot write {args.save}; name a file in an existing directory")
     run_experiment("frameworks", args.results)
+    run_experiment("mnist", args.results)
+    frameworks = sorted(args.results.glob("frameworks/*/seed=1"))
+    mnist = sorted(args.results.glob("mnist/fedavg/seed=*"))
     results = LearningResults(
-        curves={run.parent.name: read_curve(run) for run in sorted(args.results.glob("frameworks/*/seed=1"))},
-        mnist=read_current_mnist(args.save) or measure_mnist(args.results),
+        curves={run.parent.name: read_curve(run) for run in frameworks},
+        mnist=[read_curve(run) for run in mnist],
         published_rounds=yaml.safe_load((REFERENCE / "measurements.yaml").read_text())["mnist"],
-        num_revisions=len(REVISION_LOG),
-        kernel=compute_guest_digest(),
+        versions=sorted({read_json(run / "env.json")["testbed"] for run in frameworks + mnist}),
     )
     print(f"\n{format_frameworks(results)}\n\n{format_mnist(results)}")
     if args.save:

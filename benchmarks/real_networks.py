@@ -35,11 +35,11 @@ from testbed.engines.virtual.guest import GUEST_ENV
 from testbed.engines.virtual.kernel.recipe import compute_guest_digest
 from testbed.network.model import FRAME_SIZE, MSS
 from testbed.network.nccl import AWS_STREAMS
-from testbed.record.revisions import REVISION_LOG
 from testbed.record.tables import read_rows
 from testbed.runner.loading import read_single
 from testbed.runner.programs import read_programs
 from testbed.tools.calibrate.differential_runs import TIMEOUT, run_in_temp_dir
+from testbed.version import version
 
 REFERENCE = Path(__file__).resolve().with_name("reference")
 DATA = yaml.safe_load((REFERENCE / "measurements.yaml").read_text())
@@ -359,7 +359,7 @@ def predict_set(name: str, checkpoint: Checkpoint, is_paced: bool) -> Measuremen
     for point in list_points():
         values = []
         for seed in range(1, NUM_SEEDS + 1) if point.is_sensitive else [1]:
-            key = json.dumps([len(REVISION_LOG), compute_guest_digest(), point.experiment, seed])
+            key = json.dumps([version(), compute_guest_digest(), point.experiment, seed])
             values.append(checkpoint.get(key, partial(predict, point, seed)))
         value = median(values)
         label = f"{point.label} ({len(points) + 1})" if point.label in points else point.label
@@ -370,13 +370,13 @@ def predict_set(name: str, checkpoint: Checkpoint, is_paced: bool) -> Measuremen
             samples[label] = [round_value(number) for number in values]
             line += f"  seeds: {min(values):.4g} to {max(values):.4g}"
         print(line, flush=True)
-    measurements = MeasurementSet("", "", points, samples=samples, software=describe_software())
-    return describe_set(name, replace(measurements, num_revisions=len(REVISION_LOG)))
+    measurements = MeasurementSet("", "", points, samples=samples, version=version(), software=describe_software())
+    return describe_set(name, measurements)
 
 
 def describe_set(name: str, measurements: MeasurementSet) -> MeasurementSet:
     """Add to the predictions of a set what the manual says about it."""
-    unit, list_points, title, formula = SETS[name]
+    unit, _, title, formula = SETS[name]
     return replace(
         measurements,
         title=title,
@@ -385,14 +385,13 @@ def describe_set(name: str, measurements: MeasurementSet) -> MeasurementSet:
         informed_design=name in INFORMED_DESIGN,
         is_calibrated=name in CALIBRATED,
         is_real_wan=name in REAL_WAN,
-        runs_programs=any("programs" in point.experiment for point in list_points()),
     )
 
 
 def merge_sets(stored: Predictions, sets: dict[str, MeasurementSet]) -> Predictions:
-    """Replace some of the stored sets. The others stay as current or as out of date as they were."""
+    """Replace some of the stored sets. The others keep their predictions and their version."""
     kept = dict(zip(SETS, stored.sets, strict=True))
-    return replace(stored, sets=[describe_set(name, item) for name, item in (kept | sets).items()])
+    return Predictions([describe_set(name, item) for name, item in (kept | sets).items()])
 
 
 def main() -> None:
@@ -417,7 +416,7 @@ def main() -> None:
         parser.error(f"{missing[0]} is not installed; on Debian, run: sudo apt-get install iperf iperf3")
     checkpoint = Checkpoint(args.output, args.budget)
     sets = {name: predict_set(name, checkpoint, args.ring_pacing) for name in args.sets or SETS}
-    predictions = Predictions(list(sets.values()), len(REVISION_LOG), compute_guest_digest())
+    predictions = Predictions(list(sets.values()))
     print(f"\n{format_predictions(predictions)}")
     if stored:
         predictions = merge_sets(stored, sets)

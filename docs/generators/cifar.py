@@ -1,7 +1,4 @@
-"""The stored studies on CIFAR-10, at equal epochs and at equal time, which `benchmarks/cifar.py` computes.
-
-Each takes a night and needs a download. It therefore names the version that ran it, and is never out of date.
-"""
+"""The stored studies on CIFAR-10, at equal epochs and at equal time, which `benchmarks/cifar.py` computes."""
 
 import hashlib
 import json
@@ -90,9 +87,10 @@ class CifarStudy:
     def write(self, path: Path) -> None:
         write_atomically(path, json.dumps(asdict(self)) + "\n")
 
-    def list_changes(self) -> list[str]:
-        """Return no changes, since the study describes the version that ran it."""
-        return []
+    @property
+    def versions(self) -> list[str]:
+        """The versions of the testbed that ran the study."""
+        return sorted({run.version for run in self.runs})
 
     def merge(self, other: CifarStudy) -> CifarStudy:
         """Add the runs of `other`, which replace those with the same label and seed. Rank by mean accuracy."""

@@ -6,16 +6,10 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
-from docs.generators.real_networks import list_changes_since
 from docs.generators.summary_file import read_summary
 from testbed.analysis.text.formatting import format_markdown_table
 from testbed.system.atomic_write import write_atomically
 
-COMPONENTS = (
-    "core", "engine.virtual", "engine.programs", "network.", "collectives.", "algorithm.fedavg", "algorithm.allreduce",
-    "model.custom", "dataset.custom", "dataset.mnist", "optimiser.sgd", "partition.iid",
-)  # fmt: skip
-"""Prefixes of the components on which the results depend. The simulator's times are not used."""
 MNIST_TARGETS = (0.9, 0.95, 0.96, 0.97)
 
 
@@ -73,8 +67,8 @@ class LearningResults:
     """The MNIST recipe, for each seed."""
     published_rounds: Mapping[str, Mapping[str, int]]
     """The rounds that others needed on MNIST, by GitHub repository and by target, such as `97%`."""
-    num_revisions: int
-    kernel: str
+    versions: Sequence[str]
+    """The versions of the testbed that ran them."""
 
     @classmethod
     def read(cls, path: Path) -> LearningResults:
@@ -89,10 +83,6 @@ class LearningResults:
 
     def write(self, path: Path) -> None:
         write_atomically(path, json.dumps(asdict(self)) + "\n")
-
-    def list_changes(self) -> list[str]:
-        """Return the changes that make the results out of date."""
-        return list_changes_since(self.num_revisions, self.kernel, COMPONENTS)
 
     @property
     def flower(self) -> FrameworkPair:

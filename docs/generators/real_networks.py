@@ -10,14 +10,7 @@ from typing import Any
 from docs.generators.summary_file import read_summary
 from testbed.analysis.quantities import format_amount
 from testbed.analysis.text.formatting import format_markdown_table
-from testbed.engines.virtual.kernel.recipe import compute_guest_digest
-from testbed.record.revisions import REVISION_LOG
 from testbed.system.atomic_write import write_atomically
-
-UNUSED_COMPONENTS = ("collectives.ring.slow_pacing", "engine.programs.timing_only")
-"""The published benchmarks pace no ring, and send real tensors."""
-COMPONENTS = ("core", "engine.virtual", "engine.programs", "network.", "collectives.", "algorithm.pipeline")
-"""Prefixes of the components on which the predictions depend."""
 
 
 @dataclass(frozen=True)
@@ -35,15 +28,13 @@ class MeasurementSet:
     """Whether the hosts were calibrated on other points of the same source."""
     is_real_wan: bool = False
     """Whether the traffic crossed a real WAN, as opposed to a local or shaped link."""
-    runs_programs: bool = True
-    """Whether the predictions come from programs, as opposed to algorithms."""
     unit: str = ""
     samples: Mapping[str, Sequence[float]] = field(default_factory=dict)
     """The predictions of each sensitive point with seeds 1, 2 and so on. `points` has their median."""
-    num_revisions: int = 0
-    """Length of the revision log when this set was computed, if that was after the others."""
+    version: str = ""
+    """The version of the testbed that computed this set."""
     software: str = ""
-    """The builds and versions that computed this set; empty if the file does not record them."""
+    """The builds and versions of the other software."""
 
     @property
     def errors(self) -> list[float]:
@@ -61,44 +52,23 @@ class Predictions:
     """The predictions of all sets."""
 
     sets: Sequence[MeasurementSet]
-    num_revisions: int
-    """Length of the revision log when all of them were last computed together."""
-    kernel: str = field(default_factory=compute_guest_digest)
-    """Digest of the guest kernel's patch and configuration; empty if the file does not record it."""
 
     @classmethod
     def read(cls, path: Path) -> Predictions:
         """Read stored predictions."""
 
         def parse(content: dict[str, Any]) -> Predictions:
-            sets = [MeasurementSet(**item) for item in content["sets"]]
-            return cls(sets, int(content["num_revisions"]), content.get("kernel", ""))
+            return cls([MeasurementSet(**item) for item in content["sets"]])
 
         return read_summary(path, parse)
 
     def write(self, path: Path) -> None:
         write_atomically(path, json.dumps(asdict(self), indent=1) + "\n")
 
-    def list_changes(self) -> list[str]:
-        """Return the changes that make the predictions out of date."""
-        changes = [change for item in self.sets for change in self.list_set_changes(item)]
-        return list(dict.fromkeys(changes))
-
-    def list_set_changes(self, item: MeasurementSet) -> list[str]:
-        """Return the changes that make one set out of date."""
-        components: tuple[str, ...] = COMPONENTS
-        if not item.runs_programs:
-            components = tuple(name for name in COMPONENTS if name != "engine.programs")
-        return list_changes_since(max(self.num_revisions, item.num_revisions), self.kernel, components)
-
-
-def list_changes_since(num_revisions: int, kernel: str, components: tuple[str, ...]) -> list[str]:
-    """Return the changes to the guest kernel, and to components with the given prefixes, since a benchmark ran."""
-    later = [(name, reason) for name, reason in REVISION_LOG[num_revisions:] if name not in UNUSED_COMPONENTS]
-    changes = [f"{name} has changed ({reason})" for name, reason in later if name.startswith(components)]
-    if kernel != compute_guest_digest():
-        changes.append("the patch or configuration of the guest kernel has changed")
-    return changes
+    @property
+    def versions(self) -> list[str]:
+        """The versions of the testbed that computed the sets."""
+        return sorted({item.version for item in self.sets})
 
 
 def format_median(errors: Iterable[float]) -> str:

@@ -50,9 +50,6 @@ def test_point_has_its_published_value(benchmark_module: ModuleType, name: str, 
     expected = pytest.approx(published, rel=1e-3)
     if name == "loss":
         expected = pytest.approx(median, rel=LOSSY_TOLERANCE)
-    changes = predictions.list_set_changes(stored)
-    if value != expected and changes:
-        pytest.skip(f"{value:.5g} differs from {expected}, which the manual marks as out of date: {changes[0]}")
     if value != expected and stored.software != benchmark_module.describe_software():
         pytest.skip(f"{value:.5g} differs from {expected}, but that was computed with {stored.software}")
     command = f"python benchmarks/real_networks.py {name} --save {SUMMARY.relative_to(ROOT)}"

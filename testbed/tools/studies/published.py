@@ -26,7 +26,7 @@ from testbed.engines.virtual.kernel.recipe import compute_guest_digest
 from testbed.errors import UserError
 from testbed.record.annotations.learning_rates import TRIALS_FILE
 from testbed.record.json_file import read_json
-from testbed.record.revisions import REVISION_LOG, get_revision, list_components
+from testbed.record.revisions import get_revision, list_components
 from testbed.record.run_dir import RunDir
 from testbed.runner.loading import read_experiment
 from testbed.runner.reporting.generated_files import read_partial_note
@@ -290,6 +290,5 @@ def list_changes(publication: Publication, root: Path) -> list[str]:
     stored = dict.fromkeys((name for run in runs for name in list_components(run)), 1) | dict(publication.revisions)
     for name, revision in sorted(stored.items()):
         if revision < get_revision(name):
-            reasons = [reason for component, reason in REVISION_LOG if component == name][revision - 1 :]
-            changes.append(f"{name} has changed ({'; '.join(reasons)})")
+            changes.append(f"{name} has changed")
     return changes

@@ -1,12 +1,10 @@
 """Tests for the stored predictions of real measurements, and for the README's headline figures."""
 
-import json
 import re
 from dataclasses import replace
 
 import pytest
 
-from docs.generators import real_networks
 from docs.generators.highlights import (
     _format_fidelity,
     compare_speed,
@@ -22,8 +20,6 @@ from docs.generators.real_networks import (
     format_sensitive_predictions,
 )
 from testbed.analysis.measures.inference.speedup import Speedup
-from testbed.engines.virtual.kernel import recipe
-from testbed.record import revisions
 from testbed.tools.studies.published import read_publication
 from tests.support.orphans import ROOT
 
@@ -34,59 +30,32 @@ SETS = [
 
 
 def test_table_gives_the_median_absolute_error_and_the_signed_range():
-    assert format_predictions(Predictions(SETS, 0)).splitlines()[2:] == [
+    assert format_predictions(Predictions(SETS)).splitlines()[2:] == [
         "| near | 3 | 2.0% (-2% to +4%) | 20% (-50% to +20%): link rate |",
         "| far | 2 | 38% (-50% to +25%) | 38% (-50% to -25%): ideal ring |",
         "| all | 5 | 4.0% (-50% to +25%) | 25% (-50% to +20%) |",
     ]
 
 
-def test_predictions_become_out_of_date_only_through_the_network(tmp_path):
-    Predictions(SETS, len(revisions.REVISION_LOG)).write(tmp_path / "x.json")
+def test_stored_predictions_have_the_version_of_each_set(tmp_path):
+    sets = [replace(SETS[0], version="0.2.7"), replace(SETS[1], version="0.2.5")]
+    Predictions(sets).write(tmp_path / "x.json")
     stored = Predictions.read(tmp_path / "x.json")
-    assert (stored.sets, stored.list_changes()) == (SETS, [])
-    revisions.REVISION_LOG.extend([("algorithm.fedavg", "unused here"), ("network.lan", "a longer queue")])
-    try:
-        assert stored.list_changes() == ["network.lan has changed (a longer queue)"]
-    finally:
-        del revisions.REVISION_LOG[-2:]
-
-
-def test_set_is_current_if_it_was_remeasured_or_runs_no_programs(monkeypatch):
-    start = len(revisions.REVISION_LOG)
-    log = [*revisions.REVISION_LOG, ("engine.programs.start", "later")]
-    monkeypatch.setattr(real_networks, "REVISION_LOG", log)
-    current = [replace(SETS[0], runs_programs=False), replace(SETS[1], num_revisions=start + 1)]
-    assert Predictions(current, start).list_changes() == []
-    assert Predictions([*current, *SETS], start).list_changes() == ["engine.programs.start has changed (later)"]
-    log.append(("network.lan", "a longer queue"))
-    assert all(map(Predictions(current, start).list_set_changes, current))
+    assert stored.sets == sets
+    assert stored.versions == ["0.2.5", "0.2.7"]
 
 
 def test_sensitive_point_has_its_range():
-    predictions = Predictions([replace(SETS[0], unit="ms", samples={"b": [60, 47.5, 52]}), SETS[1]], 0)
+    predictions = Predictions([replace(SETS[0], unit="ms", samples={"b": [60, 47.5, 52]}), SETS[1]])
     assert format_sensitive_predictions(predictions).splitlines()[2:] == ["| b | ms | 50 | 52 | 47.5 to 60 |"]
 
 
-def test_predictions_become_out_of_date_with_the_kernel_patch(tmp_path, monkeypatch):
-    Predictions(SETS, len(revisions.REVISION_LOG)).write(tmp_path / "x.json")
-    (tmp_path / "patch").write_text(recipe.PATCH.read_text() + "one more line\n")
-    monkeypatch.setattr(recipe, "PATCH", tmp_path / "patch")
-    (change,) = Predictions.read(tmp_path / "x.json").list_changes()
-    assert "guest kernel" in change
-
-
-def test_older_predictions_open_and_are_out_of_date(tmp_path):
-    sets = [{"title": "near", "formula": "link rate", "points": SETS[0].points}]
-    (tmp_path / "x.json").write_text(json.dumps({"sets": sets, "num_revisions": len(revisions.REVISION_LOG)}))
-    stored = Predictions.read(tmp_path / "x.json")
-    assert stored.sets == SETS[:1]
-    assert stored.list_changes()
-    assert "design or calibrate" not in _format_fidelity(stored)
+def test_headline_omits_the_independent_points_if_all_are_independent():
+    assert "design or calibrate" not in _format_fidelity(Predictions(SETS))
 
 
 def test_headline_and_groups_count_points():
-    predictions = Predictions([replace(SETS[0], informed_design=True), replace(SETS[1], is_real_wan=True)], 0)
+    predictions = Predictions([replace(SETS[0], informed_design=True), replace(SETS[1], is_real_wan=True)])
     headline = _format_fidelity(predictions)
     assert "median error of 4.0%** against 5 " in headline
     assert "worst error is 50%. For the 2 measurements that were not used to design or calibrate" in headline
@@ -103,13 +72,12 @@ def test_learning_tables_compare_common_rounds_without_start_up(tmp_path):
     curves = {"fedavg": builtin, "allreduce": builtin}
     curves["flower"] = LearningCurve([10, 16, 20], [0.1, 0.9, 0.961])
     curves["ddp"] = LearningCurve([5, 8], [0.1, 0.9])
-    LearningResults(curves, [builtin], {"a/b": {"97%": 7}}, len(revisions.REVISION_LOG), "old").write(tmp_path / "x")
+    LearningResults(curves, [builtin], {"a/b": {"97%": 7}}, ["0.2.7"]).write(tmp_path / "x")
     stored = LearningResults.read(tmp_path / "x")
     assert "| 1 of 2 | 5.00 s | 2.00 s | 2.5 |" in format_frameworks(stored)
     assert "| 1 of 1 | 3.00 s | 2.00 s | 1.5 |" in format_frameworks(stored)
     assert "seed 1 | 1 | 2 | 2 | over 3 |" in format_mnist(stored)
     assert format_mnist(stored).endswith("| 7 |\n")
-    assert stored.list_changes()
 
 
 @pytest.mark.parametrize(
@@ -150,7 +118,7 @@ def test_headline_names_the_engine_of_its_study(engines, words):
         replace(read_publication(ROOT / "results" / "published" / f"{name}.json"), engine=engine)
         for name, engine in zip(names, engines, strict=True)
     )
-    text = format_highlights(Predictions(SETS, 0), *studies, None, check)
+    text = format_highlights(Predictions(SETS), *studies, None, check)
     assert re.findall(r"our (\S+) study", text) == words
 
 

@@ -16,7 +16,6 @@ from testbed.analysis.sweep import SweepSummary
 from testbed.engines.virtual.kernel import recipe
 from testbed.errors import UserError
 from testbed.paths import PROJECT
-from testbed.record import revisions
 from testbed.record.annotations.scale_error import ScaleEstimate
 from testbed.runner.loading import read_experiment
 from testbed.spec.metric import ACCURACY
@@ -180,13 +179,7 @@ def test_summary_round_trips_and_detects_changes(tmp_path):
     assert stored.selections["x/bandwidth=1-Mbit-s,batch_size=8"]["ssgd"].settings == {"lr": 0.1, "sgd_momentum": 0}
 
     file.write_text(f"# A comment.\n{EXPERIMENT}")
-    revisions.REVISION_LOG.append(("algorithm.diloco", "unused here"))
-    try:
-        assert list_changes(stored, tmp_path) == []
-        revisions.REVISION_LOG[-1] = ("workload.validation", "only trials use it")
-        assert list_changes(stored, tmp_path) == ["workload.validation has changed (only trials use it)"]
-    finally:
-        revisions.REVISION_LOG.pop()
+    assert list_changes(stored, tmp_path) == []
     file.write_text(EXPERIMENT.replace("step: 20 ms", "step: 30 ms"))
     assert list_changes(stored, tmp_path) == ["the settings of x.yaml have changed"]
 
