@@ -14,13 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from testbed.engines.virtual.kernel.build import build_kernel, lock_build, query_libc_version
-from testbed.engines.virtual.kernel.lookup import (
-    BUNDLED_KERNEL,
-    METADATA_FILE,
-    list_cached_kernels,
-    read_metadata,
-    supports_large_memory,
-)
+from testbed.engines.virtual.kernel.lookup import BUNDLED_KERNEL, METADATA_FILE, list_cached_kernels, read_metadata
 from testbed.engines.virtual.kernel.progress import LineProgress
 from testbed.engines.virtual.kernel.recipe import require_platform, require_tools
 from testbed.errors import UserError
@@ -88,7 +82,7 @@ def _find_distributable_kernel() -> Path:
     require_tools()
     if not (libc := query_libc_version()):
         raise UserError("the Linux wheel must ship the source of Debian's glibc; run make dist on Debian")
-    for kernel in filter(supports_large_memory, list_cached_kernels()):
+    for kernel in list_cached_kernels():
         metadata = read_metadata(kernel)
         tarball = Path(metadata["tarball"])
         if metadata["libc"] == libc and tarball.is_file() and hash_file(tarball) == metadata["tarball_sha256"]:

@@ -9,7 +9,6 @@ import pytest
 from testbed.compute.service import ServiceHandles
 from testbed.compute.shared_memory import SlotLayout
 from testbed.engines.virtual.guest import Guest
-from testbed.engines.virtual.kernel.lookup import find_large_kernel
 from tests.support.timeout import TIMEOUT
 
 SCRIPT = """
@@ -33,8 +32,6 @@ def test_guest_and_host_share_every_slot(kernel, tmp_path, num_nodes, gibibytes)
     """With momentum, a node has five vectors of ResNet-18's 44.7 MB."""
     layout = SlotLayout(num_nodes, 11_173_962, state_size=2 * 11_173_962)
     assert layout.size // 2**30 == gibibytes
-    if gibibytes >= 2:
-        kernel = find_large_kernel() or pytest.skip("the cached kernel was built without iomem.patch")
     script = tmp_path / "script.py"
     script.write_text(SCRIPT.format(layout=layout))
     with closing(Guest("test", kernel)) as guest, open(os.devnull, "r+b") as doorbell:

@@ -3,23 +3,30 @@
 import logging
 import shutil
 from collections.abc import Sequence
+from pathlib import Path
 
 from testbed.compute.shared_memory import SlotLayout
 from testbed.engines.estimates.memory import estimate_activations, get_footprint, select_sizes
 from testbed.engines.scheduler import PROCESS_BYTES, get_num_compute_processes
+from testbed.engines.virtual.kernel.lookup import is_outdated
 from testbed.engines.virtual.sizing import (
     MAX_MODEL_COPIES,
+    MAX_SMALL_SHARED_MEMORY,
     estimate_evaluation_memory,
     estimate_memory,
     estimate_min_memory,
     get_message_size,
+    lay_out_slots,
 )
 from testbed.errors import UserError
 from testbed.network.plan import MAX_SITES
+from testbed.node.algorithm_loader import find_algorithm
+from testbed.node.placement import place_nodes
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.system.resources import count_cpus, get_free_memory
 from testbed.system.workdirs import find_temp_root
+from testbed.usercode.confinement.execution import confine_user_code
 from testbed.workload.backends.base import needs_torch, resolve_torch
 from testbed.workload.layout import get_model_bytes
 lazy from testbed.engines.virtual.guest import compute_node_memory  # importable only on Linux
@@ -110,6 +117,21 @@ def _count_fitting_processes(runs: Sequence[RunSpec], max_guests: int) -> dict[i
         guests: (free - guests * guest_bytes) // (process_bytes + guests * served_bytes)
         for guests in range(1, max_guests + 1)
     }
+
+
+def require_shared_memory(kernel: Path, runs: Sequence[RunSpec]) -> None:
+    """Raise UserError if a run shares more memory with the host than a kernel can map, as its guest would hang."""
+    if not is_outdated(kernel):  # only `TESTBED_KERNEL` can select an outdated kernel
+        return
+    for run in runs:
+        if not run.algorithm.programs and lay_out_slots(run, _count_nodes(run)).size > MAX_SMALL_SHARED_MEMORY:
+            cause = f"{run.experiment} needs more than 2 GiB of shared memory, which {kernel} is too old to map"
+            raise UserError(f"TESTBED_KERNEL: {cause}; unset it, or name a kernel that this version has built")
+
+
+@confine_user_code
+def _count_nodes(run: RunSpec) -> int:
+    return len(place_nodes(run, find_algorithm(run.algorithm)))
 
 
 def require_memory(runs: Sequence[RunSpec], jobs: int | None = None) -> None:

@@ -15,7 +15,6 @@ from testbed.engines.virtual.capacity import (
 )
 from testbed.engines.virtual.cpu_affinity import CoreLease
 from testbed.engines.virtual.guest import Guest, compile_project
-from testbed.engines.virtual.kernel_choice import choose_kernel
 from testbed.spec.run import RunSpec
 from testbed.system.workdirs import validate_guest_paths
 from testbed.workload.backends.base import list_slow_imports
@@ -73,4 +72,4 @@ class VirtualEngine(EmulationEngine):
 
     def _create_process(self, name: str, run: RunSpec, running: Sequence[RunProcess]) -> RunProcess:
         busy_cores = [other.core for other in running if isinstance(other, PinnedGuest)]
-        return PinnedGuest(name, choose_kernel(self._kernel, run), busy_cores)
+        return PinnedGuest(name, self._kernel, busy_cores)

@@ -20,7 +20,6 @@ from testbed.compute.shared_memory import SlotLayout
 from testbed.engines.emulated.participants import RunError
 from testbed.engines.emulated.run_process import RunProcess
 from testbed.engines.images.image import prepare_image
-from testbed.engines.virtual.kernel.lookup import supports_large_memory
 from testbed.engines.virtual.probe_cache import RESULT_FILE, CachedProbe
 from testbed.engines.virtual.sizing import (
     MAX_MODEL_COPIES,
@@ -149,9 +148,6 @@ class Guest(RunProcess):
         probe.store(self._goodputs)
 
     def start(self, run: RunSpec, config: dict[str, Any], handles: ServiceHandles, slots: SlotLayout) -> None:
-        assert self.kernel is not None
-        if slots.size > MAX_SMALL_SHARED_MEMORY and not supports_large_memory(self.kernel):  # it would hang
-            raise RunError(f"{self.kernel} is too old to map more than 2 GiB of shared memory; delete and rebuild it")
         if self._pending_probe is not None:
             self._finish_probe(self._pending_probe)
         self.set_memory(run, slots)

@@ -17,9 +17,7 @@ from typing import IO
 
 from testbed.engines.virtual.kernel.commands import CommandError, CommandRunner, CommandTimeoutError
 from testbed.engines.virtual.kernel.configuration import find_missing_options
-from testbed.engines.virtual.kernel.lookup import METADATA_FILE, find_large_kernel, read_metadata
-from testbed.engines.virtual.kernel.lookup import find_kernel as find_kernel  # noqa: PLC0414
-from testbed.engines.virtual.kernel.lookup import get_kernel_path as get_kernel_path  # noqa: PLC0414
+from testbed.engines.virtual.kernel.lookup import METADATA_FILE, find_kernel, get_kernel_path, read_metadata
 from testbed.engines.virtual.kernel.recipe import (
     FRAGMENT,
     IOMEM_PATCH,
@@ -35,7 +33,6 @@ from testbed.engines.virtual.kernel.recipe import (
 )
 from testbed.paths import SETUP_COMMAND, get_cache_dir
 from testbed.system.atomic_write import write_atomically
-from testbed.system.kernel_trailer import append_base_digest
 from testbed.system.locks import acquire_lock
 from testbed.system.resources import count_cpus
 
@@ -49,11 +46,8 @@ LOCK_TIMEOUT = 3600.0
 """Maximum seconds to wait for another build."""
 SKIPPED = "skipped "
 """Prefix of the stages that report an unusable source."""
-CONFIG_STAMP = ".wan-testbed-configured"
-"""Stamp file of a configured source tree, from which an interrupted build resumes.
-
-It is empty until `IOMEM_PATCH` is applied, and then holds the SHA-256 of the kernel without that patch.
-"""
+CONFIG_STAMP = ".wan-testbed-patched"
+"""Stamp file of a patched and configured source tree, from which an interrupted build resumes."""
 COMPILER_SCRIPT = Path(__file__).with_name("compile.sh")
 FIRST_OBJECTS = ("net/core/stream.o", "net/ipv6/protocol.o", "fs/stack.o", "fs/proc/version.o")
 """One object for each header that `COMPILER_SCRIPT` precompiles."""
@@ -90,23 +84,7 @@ def ensure_kernel(progress: ProgressCallback = lambda stage, done, expected: Non
         return build_kernel(lock, progress, source)
 
 
-def ensure_large_kernel(progress: ProgressCallback, kernel: Path) -> Path:
-    """Return a kernel that can share more than 2 GiB. If necessary, build it beside `kernel`, from the same source.
-
-    Raises:
-        KernelError: If it cannot be built.
-    """
-    require_tools()
-    with lock_build(progress) as lock:
-        if existing := find_large_kernel():
-            return existing
-        tarball = Path(read_metadata(kernel).get("tarball", ""))
-        return build_kernel(lock, progress, tarball if tarball.is_file() else None, secondary=True)
-
-
-def build_kernel(
-    lock: int, progress: ProgressCallback, file: Path | None = None, rebuild: bool = False, secondary: bool = False
-) -> Path:
+def build_kernel(lock: int, progress: ProgressCallback, file: Path | None = None, rebuild: bool = False) -> Path:
     """Build the kernel from the first source that works.
 
     Args:
@@ -114,7 +92,6 @@ def build_kernel(
         progress: Callback for progress updates.
         file: Source tarball or Debian package to try first.
         rebuild: Whether to replace a cached kernel that was built from the same source with the same compiler.
-        secondary: Whether the existing kernel stays in use for the runs that it supports.
 
     Raises:
         KernelError: If no source works.
@@ -141,8 +118,6 @@ def build_kernel(
             skip(label, str(error))
             continue
         selection = {"selected": label == str(file), "installed_at": time.time()}
-        if secondary:  # lookups prefer the latest kernel, also those of older versions that share the cache
-            selection = {"selected": False, "installed_at": 0.0}
         write_atomically(target.with_name(METADATA_FILE), json.dumps(read_metadata(target) | selection, indent=2))
         return target
     hint = f"Download a Linux {SERIES} tarball and run `{SETUP_COMMAND} --source FILE`, or install the x86-64 wheel"
@@ -220,6 +195,7 @@ def _configure(recipe: Recipe, runner: CommandRunner, progress: ProgressCallback
     if not (release := _read_release(runner.cwd)).startswith(f"{SERIES}."):
         raise _UnusableSourceError(f"expected Linux {SERIES}, found {f'Linux {release}' if release else 'no kernel'}")
     _apply_patch(runner, PATCH)
+    _apply_patch(runner, IOMEM_PATCH)
     progress("configuring", 0, EXPECTED_OBJECTS)
     runner.run("make", "ARCH=um", f"KCONFIG_ALLCONFIG={FRAGMENT}", "allnoconfig")
     if missing := find_missing_options(recipe.fragment, (runner.cwd / ".config").read_text()):
@@ -243,25 +219,7 @@ def _read_release(tree: Path) -> str:
 
 
 def _compile(runner: CommandRunner, progress: ProgressCallback) -> None:
-    """Build the `linux` executable without `IOMEM_PATCH` and then with it; see `testbed.system.kernel_trailer`."""
-    from testbed.system.downloads.files import hash_file
-
-    executable = runner.cwd / "linux"
-    stamp = runner.cwd / CONFIG_STAMP
-    arguments = _compile_tree(runner, progress)
-    if not stamp.read_text():
-        runner.run("strip", "linux")
-        base_digest = hash_file(executable)
-        stamp.unlink()  # a partly patched tree cannot be resumed
-        _apply_patch(runner, IOMEM_PATCH)
-        write_atomically(stamp, base_digest)
-        _make(runner, progress, *arguments)
-    runner.run("strip", "linux")
-    append_base_digest(executable, stamp.read_text())
-
-
-def _compile_tree(runner: CommandRunner, progress: ProgressCallback) -> list[str]:
-    """Compile the `linux` executable, reusing existing objects, and return the arguments of `make` that worked."""
+    """Compile and strip the `linux` executable, reusing existing objects."""
     shutil.copyfile(COMPILER_SCRIPT, runner.cwd / COMPILER_SCRIPT.name)  # its own path may contain spaces
     compiler = f"CC=sh {COMPILER_SCRIPT.name}"
     try:
@@ -271,8 +229,7 @@ def _compile_tree(runner: CommandRunner, progress: ProgressCallback) -> list[str
         raise
     except CommandError:  # with another version of GCC, less optimisation may leave a reference undefined
         _make(runner, progress, "linux")
-        return ["linux"]
-    return [compiler, "linux"]
+    runner.run("strip", "linux")
 
 
 def _make(runner: CommandRunner, progress: ProgressCallback, *arguments: str) -> None:

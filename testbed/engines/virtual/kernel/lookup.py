@@ -5,9 +5,16 @@ import os
 from pathlib import Path
 from typing import Any
 
-from testbed.engines.virtual.kernel.recipe import RECIPE_DIR, KernelError, Recipe, compute_guest_digest
+from testbed.engines.virtual.kernel.recipe import (
+    FRAGMENT,
+    RECIPE_DIR,
+    KernelError,
+    Recipe,
+    Source,
+    compute_guest_digest,
+    read_patches,
+)
 from testbed.paths import get_cache_dir
-from testbed.system.kernel_trailer import read_base_digest
 
 BUNDLED_KERNEL = RECIPE_DIR / "binary" / "linux"
 """The kernel in the Linux x86-64 wheel."""
@@ -33,30 +40,25 @@ def find_kernel() -> Path | None:
     return BUNDLED_KERNEL if _is_current(BUNDLED_KERNEL, compute_guest_digest()) else cached
 
 
-def find_large_kernel() -> Path | None:
-    """Return the kernel for runs with more than 2 GiB of shared memory, or None if there is none."""
-    candidates = [find_kernel()]
-    if not os.environ.get("TESTBED_KERNEL"):
-        candidates += list_cached_kernels()
-        if _is_current(BUNDLED_KERNEL, compute_guest_digest()):
-            candidates.append(BUNDLED_KERNEL)
-    return next((kernel for kernel in candidates if kernel and supports_large_memory(kernel)), None)
-
-
-def supports_large_memory(kernel: Path) -> bool:
-    """Return whether a kernel can share more than 2 GiB with the host."""
-    return bool(read_base_digest(kernel))
-
-
 def list_cached_kernels() -> list[Path]:
-    """Return the cached kernels that have the current configuration and patch, latest first."""
+    """Return the cached kernels that have the current configuration and patches, latest first."""
     digest = compute_guest_digest()
     kernels = [kernel for kernel in get_cache_dir().glob("kernel-*/linux") if _is_current(kernel, digest)]
     return sorted(kernels, key=lambda kernel: read_metadata(kernel)["installed_at"], reverse=True)
 
 
 def _is_current(kernel: Path, digest: str) -> bool:
-    return kernel.is_file() and read_metadata(kernel).get("guest") == digest
+    return kernel.is_file() and read_metadata(kernel).get("guest") == digest and not is_outdated(kernel)
+
+
+def is_outdated(kernel: Path) -> bool:
+    """Return whether a kernel's metadata shows that it was built with other patches or another configuration."""
+    metadata = read_metadata(kernel)
+    if "tarball" not in metadata:  # the kernel of a wheel, or a copy of the executable alone
+        return False
+    source = Source(metadata.get("source", ""), metadata.get("tarball_sha256", ""), Path(metadata["tarball"]))
+    tools = "\n".join(metadata.get("tools", ()))
+    return Recipe(source, FRAGMENT.read_text(), read_patches(), tools).compute_key() != metadata.get("key")
 
 
 def read_metadata(kernel: Path) -> dict[str, Any]:

@@ -74,8 +74,13 @@ class Recipe:
 
 
 def compute_guest_digest() -> str:
-    """Return a digest of the configuration and the patch. Any kernel that was built with them is usable."""
+    """Return a digest of the configuration and `guest.patch`, which determine how a guest behaves."""
     return _hash_parts(FRAGMENT.read_text(), PATCH.read_text())
+
+
+def read_patches() -> str:
+    """Return the text of all patches."""
+    return PATCH.read_text() + IOMEM_PATCH.read_text()
 
 
 def _hash_parts(*parts: str) -> str:
@@ -97,8 +102,7 @@ def read_recipe(source: Source | None = None) -> Recipe:
     """
     require_tools()
     tools = f"{_read_first_line('gcc', '--version')}\n{_read_first_line('ld', '--version')}"
-    patches = PATCH.read_text() + IOMEM_PATCH.read_text()
-    return Recipe(source or find_source(), FRAGMENT.read_text(), patches, tools)
+    return Recipe(source or find_source(), FRAGMENT.read_text(), read_patches(), tools)
 
 
 def require_tools() -> None:

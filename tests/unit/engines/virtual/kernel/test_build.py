@@ -2,7 +2,6 @@
 
 import hashlib
 import io
-import json
 import os
 import shutil
 import subprocess
@@ -18,11 +17,9 @@ from testbed.engines.preflight import require_kernel
 from testbed.engines.virtual.kernel import build, lookup, sources
 from testbed.engines.virtual.kernel.commands import CommandRunner, CommandTimeoutError
 from testbed.engines.virtual.kernel.configuration import find_missing_options
-from testbed.engines.virtual.kernel.recipe import FRAGMENT, KernelError, compute_guest_digest, find_source, read_recipe
-from testbed.engines.virtual.kernel_choice import choose_kernel
+from testbed.engines.virtual.kernel.recipe import FRAGMENT, KernelError, find_source, read_recipe
 from testbed.errors import UserError
 from testbed.network.model import Channel
-from testbed.record.provenance.collect import compute_provenance, diff_provenance
 from testbed.record.provenance.environment import collect_environment
 from testbed.spec.run import RunSpec, Workload
 from testbed.system import resources
@@ -104,10 +101,10 @@ def publish_upstream(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def test_builds_once_and_cleans_up(installed: Path) -> None:
-    create_tarball(installed, "grep -q new note && cp /bin/true linux")
+    create_tarball(installed, "grep -q new note && grep -q long wide && cp /bin/true linux")
     stages: list[tuple[str, int]] = []
     path = build.ensure_kernel(lambda stage, done, expected: stages.append((stage, done)))
-    assert path == build.find_kernel() == get_installed_path(installed)
+    assert path == lookup.find_kernel() == get_installed_path(installed)
     assert os.access(path, os.X_OK)
     assert ("compiling", 2) in stages
     assert sorted(entry.name for entry in path.parent.iterdir()) == ["build.json", "linux"]
@@ -127,7 +124,7 @@ def test_failure_reports_output_and_log_path(installed: Path) -> None:
     assert str(log) in str(failure.value) and "testbed kernel build" in str(failure.value)
     assert "flex: not found" in log.read_text()
     assert not log.with_suffix(".build").exists()
-    assert build.find_kernel() is None
+    assert lookup.find_kernel() is None
 
 
 def test_discards_unconfigured_build_tree(installed: Path) -> None:
@@ -266,7 +263,7 @@ def test_falls_back_to_plain_gcc(installed):
     makefile = MAKEFILE + "%.o:\n\t@true\n"
     create_tarball(installed, "echo $(CC) >>../compilers; test '$(CC)' = cc && cp /bin/true linux", makefile=makefile)
     compilers = build.ensure_kernel().parents[1] / "compilers"
-    assert compilers.read_text().splitlines() == ["sh compile.sh", "cc", "cc"]  # the last is for iomem.patch
+    assert compilers.read_text().splitlines() == ["sh compile.sh", "cc"]
 
 
 @pytest.mark.parametrize(
@@ -287,14 +284,14 @@ def test_precompiled_header_is_omitted_if_a_file_configures_or_contradicts_it(tm
 
 @pytest.fixture
 def old_kernel(installed: Path, tmp_path: Path) -> Path:
-    """A cached kernel without iomem.patch. With that patch, its source gives another executable."""
-    tarball = create_tarball(tmp_path / "old.tar.gz", "cp /bin/true linux; test ! -e wide || cp /bin/false linux")
-    kernel = tmp_path / "cache" / "wan-testbed" / "kernel-old" / "linux"
-    kernel.parent.mkdir(parents=True)
-    subprocess.run(["strip", shutil.copy("/bin/true", kernel)], check=True, timeout=TIMEOUT)
-    metadata = {"guest": compute_guest_digest(), "installed_at": 1, "tarball": str(tarball)}
-    kernel.with_name("build.json").write_text(json.dumps(metadata))
-    return kernel
+    """A cached kernel without iomem.patch. It exits with 1, whereas the same source with that patch exits with 0."""
+    create_tarball(installed, "cp /bin/false linux; test ! -e wide || cp /bin/true linux")
+    empty = tmp_path / "empty.patch"
+    empty.touch()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(build, "IOMEM_PATCH", empty)
+        patch.setattr("testbed.engines.virtual.kernel.recipe.IOMEM_PATCH", empty)
+        return build.ensure_kernel()
 
 
 def make_resnet_run(algorithm: str) -> RunSpec:
@@ -303,31 +300,28 @@ def make_resnet_run(algorithm: str) -> RunSpec:
     return make_small_run(algorithm, network=star(*[Channel(1e9, 0.01)] * 9), workload=workload)
 
 
-def test_old_kernel_stays_in_use_below_2_gib(old_kernel: Path) -> None:
-    small, large = make_resnet_run("adpsgd"), make_resnet_run("ssgd")
-    assert require_kernel([small]) == old_kernel
-    assert lookup.find_large_kernel() is None
-    assert require_kernel([small, large]) == lookup.find_kernel() == old_kernel
-    assert choose_kernel(old_kernel, small) == old_kernel
-    assert choose_kernel(old_kernel, large) == lookup.find_large_kernel() != old_kernel
-
-
-def test_runs_of_an_old_kernel_are_current_on_a_copy_of_the_new_one(old_kernel: Path, tmp_path: Path) -> None:
-    new_kernel = Path(shutil.copy(build.ensure_large_kernel(lambda *_: None, old_kernel), tmp_path / "copy"))
-    assert subprocess.call([new_kernel], timeout=TIMEOUT) == 1  # /bin/false
-    run = make_small_run()
-    kernels = old_kernel, new_kernel, Path("/bin/sh")
-    old, new, other = (compute_provenance(run, collect_environment(kernel, run.algorithm)) for kernel in kernels)
-    assert diff_provenance(old, new) == []
-    assert diff_provenance(other, new) == ["the guest kernel"]
+def test_cached_kernel_that_lacks_a_patch_is_rebuilt(old_kernel: Path) -> None:
+    assert subprocess.call([old_kernel], timeout=TIMEOUT) == 1
+    assert lookup.find_kernel() is None
+    kernel = require_kernel([make_small_run()])
+    assert subprocess.call([kernel], timeout=TIMEOUT) == 0
+    assert lookup.list_cached_kernels() == [kernel]
 
 
 def test_named_old_kernel_refuses_only_large_runs(old_kernel: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    old_kernel.with_name("build.json").unlink()
     monkeypatch.setenv("TESTBED_KERNEL", str(old_kernel))
     assert require_kernel([make_resnet_run("adpsgd")]) == old_kernel
     with pytest.raises(UserError, match=r"TESTBED_KERNEL: small needs more than 2 GiB .* unset it"):
         require_kernel([make_resnet_run("ssgd")])
+
+
+def test_named_copy_of_a_current_kernel_accepts_large_runs(installed, tmp_path, monkeypatch):
+    create_tarball(installed, "cp /bin/true linux")
+    kernel = shutil.copytree(build.ensure_kernel().parent, tmp_path / "copy") / "linux"
+    monkeypatch.setenv("TESTBED_KERNEL", str(kernel))
+    assert require_kernel([make_resnet_run("ssgd")]) == kernel
+    kernel.with_name("build.json").unlink()
+    assert require_kernel([make_resnet_run("ssgd")]) == kernel
 
 
 def test_compilers_respect_the_cpu_quota(tmp_path, monkeypatch):

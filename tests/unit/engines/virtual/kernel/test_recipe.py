@@ -75,7 +75,7 @@ def test_environment_overrides_kernel(tmp_path: Path, monkeypatch: pytest.Monkey
     assert build.ensure_kernel() == prebuilt
     monkeypatch.setenv("TESTBED_KERNEL", str(tmp_path / "none"))
     with pytest.raises(KernelError, match=r"TESTBED_KERNEL"):
-        build.find_kernel()
+        lookup.find_kernel()
 
 
 def test_finds_kernel_only_after_build(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
