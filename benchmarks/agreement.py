@@ -18,10 +18,10 @@ import pandas as pd
 
 from testbed.analysis.comparison import summarise
 from testbed.engines.preflight import require_engines, require_kernel
-from testbed.engines.virtual.real_time import run_live
 from testbed.errors import UserError
 from testbed.record import load_results
-from testbed.runner.loading import read_single
+from tests.support.loading import read_single
+from tests.support.real_time_guest import run_live
 
 TIMEOUT = 3600.0
 """Total timeout for the live runs, in seconds."""

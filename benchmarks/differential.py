@@ -17,8 +17,8 @@ from dataclasses import asdict, replace
 import numpy as np
 from checkpoint import Checkpoint, make_parser
 
-from testbed.tools.calibrate.differential import Case, generate_case
-from testbed.tools.calibrate.differential_runs import Measurement, measure_case
+from tests.support.differential import Case, generate_case
+from tests.support.differential_runs import Measurement, measure_case
 
 UNLIMITED_QUEUE = 2_000_000_000
 """Queue size in bytes that holds all traffic of a case."""

@@ -21,7 +21,7 @@ from testbed.record.tables import read_rows
 from testbed.runner.loading import read_experiment
 from testbed.spec.horizon import STOP_GRACE_PERIOD
 from testbed.spec.run import RunSpec
-from testbed.tools.calibrate.differential_runs import run_in_temp_dir
+from testbed.tools.measure.temporary_run import run_in_temp_dir
 
 DELAY_ONLY_NETWORKS = ("aws13", "ibm10")
 ALGORITHMS = ("fedavg", "allreduce")

@@ -24,7 +24,7 @@ from testbed.network.gso import DEFAULT_SEGMENTS, LINUX_SEGMENTS, suits_large_pa
 from testbed.network.planner import plan_changing_network
 from testbed.runner.loading import read_experiment
 from testbed.spec.run import RunSpec
-from testbed.tools.calibrate.differential_runs import run_in_temp_dir
+from testbed.tools.measure.temporary_run import run_in_temp_dir
 
 TOLERANCE = 0.05
 ALGORITHMS = ("nbsync", "netmax", "fedavg", "adpsgd", "ssgd")

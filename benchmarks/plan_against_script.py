@@ -16,7 +16,7 @@ from typing import Any
 
 from testbed.analysis.measures.cost.ddp_estimate import estimate_ddp
 from testbed.network.nccl import AWS_STREAMS, DEFAULT_BUCKET, DEFAULT_BUFFER
-from testbed.runner.loading import read_single
+from tests.support.loading import read_single
 
 TOLERANCE = 0.25
 WIDTH = 4096

@@ -36,10 +36,10 @@ from testbed.engines.virtual.kernel.recipe import compute_guest_digest
 from testbed.network.model import FRAME_SIZE, MSS
 from testbed.network.nccl import AWS_STREAMS
 from testbed.record.tables import read_rows
-from testbed.runner.loading import read_single
 from testbed.runner.programs import read_programs
-from testbed.tools.calibrate.differential_runs import TIMEOUT, run_in_temp_dir
+from testbed.tools.measure.temporary_run import TIMEOUT, run_in_temp_dir
 from testbed.version import version
+from tests.support.loading import read_single
 
 REFERENCE = Path(__file__).resolve().with_name("reference")
 DATA = yaml.safe_load((REFERENCE / "measurements.yaml").read_text())

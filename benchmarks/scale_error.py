@@ -16,7 +16,7 @@ from testbed.record.annotations.scale_error import TOLERANCE
 from testbed.record.tables import read_rows
 from testbed.runner.validation.scale_simulation import compare_messages, estimate_scale_error
 from testbed.spec.run import RunSpec
-from testbed.tools.calibrate.differential_runs import run_in_temp_dir
+from testbed.tools.measure.temporary_run import run_in_temp_dir
 
 ROUNDS = 2
 VERDICTS = {(True, True): "warned", (False, False): "within 10%", (True, False): "MISSED", (False, True): "false alarm"}

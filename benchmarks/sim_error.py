@@ -25,13 +25,13 @@ from sim_error_cases import FULL_SIZE, HELD_OUT, OUTLIERS, Case
 
 import testbed
 from testbed.engines.preflight import require_engines
-from testbed.record.provenance.environment import get_revisions
+from testbed.record.revisions import get_revision, list_components
 from testbed.record.run_dir import RunDir
 from testbed.runner.executor import LocalExecutor
 from testbed.runner.loading import read_document
 from testbed.spec.parsing.yaml_loader import Document
 from testbed.spec.run import RunSpec, TorchConfig
-from testbed.tools.calibrate.differential_runs import TIMEOUT
+from testbed.tools.measure.temporary_run import TIMEOUT
 
 CASES_FILE = Path(__file__).with_suffix(".yaml")
 ORDINARY = yaml.safe_load(CASES_FILE.read_text())
@@ -49,7 +49,8 @@ def execute_runs(sections: dict[str, Any], engine: str, root: Path) -> list[tupl
     runs = [replace(run, torch=TorchConfig(processes=1)) for run in read_document(document, CASES_FILE, engine).runs]
     work = []
     for run in runs:
-        key = hashlib.sha256(repr((sections, get_revisions(run))).encode()).hexdigest()[:16]
+        revisions = {component: get_revision(component) for component in list_components(run)}
+        key = hashlib.sha256(repr((sections, revisions)).encode()).hexdigest()[:16]
         work.append((run, RunDir.for_run(root / key, run)))
 
     missing = [(run, run_dir) for run, run_dir in work if not run_dir.done]

@@ -25,9 +25,9 @@ from testbed.analysis.comparison import summarise
 from testbed.engines.sim.engine import SimEngine
 from testbed.paths import EXPERIMENTS
 from testbed.record import load_results
-from testbed.runner.loading import read_single
 from testbed.runner.reuse.staleness import find_pending_runs
 from testbed.spec.run import AlgorithmConfig, RunSpec
+from tests.support.loading import read_single
 
 SEEDS, VALIDATION = (1001, 1002), 0.1
 LR_GRID = (0.005, 0.01, 0.02, 0.04)

@@ -13,7 +13,6 @@ import platform
 import re
 from contextlib import suppress
 from functools import cache
-from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 
 NATIVE, PORTABLE = "native", "portable"
@@ -53,19 +52,6 @@ def describe_arithmetic(arithmetic: str) -> str:
     return f"native {name} on {vendor}" if arithmetic == NATIVE and platform.machine() == "x86_64" else name
 
 
-@cache
-def _name_numpy_avx512_features() -> str:
-    """Return NumPy's names for AVX-512. X86_V4 has replaced two of them, about which NumPy warns from 2.6 on.
-
-    Earlier releases get both sets of names, because a guest's environment affects its virtual times.
-    """
-    with suppress(PackageNotFoundError):
-        major, minor = re.findall(r"\d+", version("numpy"))[:2]
-        if (int(major), int(minor)) >= (2, 6):
-            return "X86_V4,AVX512_ICL,AVX512_SPR"
-    return "X86_V4,AVX512F,AVX512_SKX,AVX512_ICL,AVX512_SPR"
-
-
 def get_deterministic_env(arithmetic: str = NATIVE) -> dict[str, str]:
     """Return environment variables that fix the instruction set, summation order, thread count and hash seed."""
     env = dict.fromkeys(("OMP_NUM_THREADS", "MKL_NUM_THREADS", "OPENBLAS_NUM_THREADS", "VECLIB_MAXIMUM_THREADS"), "1")
@@ -74,7 +60,7 @@ def get_deterministic_env(arithmetic: str = NATIVE) -> dict[str, str]:
     if (name := get_instruction_set(arithmetic)).startswith("avx"):  # the libraries obey these without checking the CPU
         env |= {"ATEN_CPU_CAPABILITY": name, "ONEDNN_MAX_CPU_ISA": "ALL" if arithmetic == NATIVE else "AVX2"}
         env["OPENBLAS_CORETYPE"] = "Haswell"
-        env["NPY_DISABLE_CPU_FEATURES"] = _name_numpy_avx512_features()
+        env["NPY_DISABLE_CPU_FEATURES"] = "X86_V4,AVX512_ICL,AVX512_SPR"  # all of AVX-512
     return env
 
 

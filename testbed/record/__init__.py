@@ -12,17 +12,6 @@ Example:
 Engines and guests also import this package, so pandas and Arrow are imported lazily.
 """
 
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from testbed.record.results import Results, load, load_results
+lazy from testbed.record.results import Results, load, load_results
 
 __all__ = ["Results", "load", "load_results"]
-
-
-def __getattr__(name: str) -> Any:
-    if name in __all__:
-        from testbed.record import results
-
-        return getattr(results, name)
-    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -16,12 +16,12 @@ from testbed.engines.live.cleanup import LABEL
 from testbed.network.model import Channel, Link, Network, Site
 from testbed.paths import EXPERIMENTS
 from testbed.record import load
-from testbed.runner.loading import read_single
 from testbed.spec.horizon import Horizon
 from testbed.spec.metric import MetricConfig
 from testbed.spec.run import AlgorithmConfig, Compute, Container, RunSpec, Workload
 from tests.containers.daemon import Daemon
 from tests.support.live_run import execute_run, make_run
+from tests.support.loading import read_single
 
 pytestmark = pytest.mark.serial
 

@@ -15,10 +15,10 @@ import pytest
 
 from testbed.engines.virtual.kernel.lookup import find_kernel
 from testbed.paths import ALGORITHMS, PACKAGE
-from testbed.runner.loading import read_single
 from testbed.spec.serialisation import serialise
 from testbed.system.downloads.debian import list_configured_suites
 from tests.distributions import qemu
+from tests.support.loading import read_single
 
 JOB = Path(__file__).with_name("stock_job.py")
 EXPERIMENT = """

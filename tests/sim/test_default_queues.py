@@ -13,7 +13,7 @@ from testbed.record.spec_diff import find_changes
 from testbed.record.tables import read_rows
 from testbed.runner.loading import read_document
 from testbed.spec.parsing.yaml_loader import parse_yaml
-from testbed.tools.calibrate.differential_runs import run_in_temp_dir
+from testbed.tools.measure.temporary_run import run_in_temp_dir
 from tests.support.exchange import make_pair
 
 

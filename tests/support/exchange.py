@@ -6,7 +6,7 @@ from typing import NamedTuple
 from testbed.record.tables import read_rows
 from testbed.runner.loading import read_document
 from testbed.spec.parsing.yaml_loader import parse_yaml
-from testbed.tools.calibrate.differential_runs import run_in_temp_dir
+from testbed.tools.measure.temporary_run import run_in_temp_dir
 
 FILE = Path(__file__).parents[1] / "virtual" / "scenarios" / "exchange.yaml"
 MODELS = {"virtual": "engine: virtual", "packet": "engine: sim", "flow": "engine: sim\nsim: {model: flow}"}

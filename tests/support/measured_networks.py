@@ -16,8 +16,8 @@ from testbed.spec.horizon import Horizon
 from testbed.spec.network.topology import load_topology
 from testbed.spec.run import AlgorithmConfig, Compute, FidelityConfig, RunSpec, Workload
 from testbed.spec.serialisation import serialise
-from testbed.tools.calibrate.differential_runs import run_in_temp_dir
 from testbed.tools.measure.records import load_measurements
+from testbed.tools.measure.temporary_run import run_in_temp_dir
 from tests.support.cli import run_cli
 from tests.support.guest import SCRIPTS, boot
 from tests.support.timeout import TIMEOUT

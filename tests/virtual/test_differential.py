@@ -2,8 +2,8 @@
 
 import pytest
 
-from testbed.tools.calibrate.differential import generate_case
-from testbed.tools.calibrate.differential_runs import measure_case
+from tests.support.differential import generate_case
+from tests.support.differential_runs import measure_case
 
 pytestmark = pytest.mark.exhaustive
 

@@ -3,7 +3,7 @@
 import pytest
 
 from testbed.record.tables import read_rows
-from testbed.tools.calibrate.differential_runs import run_in_temp_dir
+from testbed.tools.measure.temporary_run import run_in_temp_dir
 from tests.support.random_failures import check_run, generate_run, list_seeds
 
 

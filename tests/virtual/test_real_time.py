@@ -6,9 +6,9 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from testbed.engines.virtual.real_time import run_live
 from testbed.record.run_dir import RunDir
-from testbed.runner.loading import read_single
+from tests.support.loading import read_single
+from tests.support.real_time_guest import run_live
 from tests.support.small_runs import run_virtual
 
 pytestmark = pytest.mark.serial

@@ -18,9 +18,9 @@ from testbed.record.tables import read_rows
 from testbed.spec.horizon import Horizon
 from testbed.spec.network.topology import Topology, load_topology
 from testbed.spec.run import AlgorithmConfig, Compute, FidelityConfig, RunSpec, Workload
-from testbed.tools.calibrate.differential_runs import run_in_temp_dir
 from testbed.tools.measure.probes import REPORT_INTERVAL
 from testbed.tools.measure.records import ExchangeRecord, Pair, compute_exchange_time
+from testbed.tools.measure.temporary_run import run_in_temp_dir
 
 TOLERANCE = 0.1
 """Largest relative error of the emulated time that passes."""

@@ -120,16 +120,8 @@ def test_arithmetic_is_not_compared_between_a_program_and_an_algorithm() -> None
 
 
 @pytest.mark.skipif(not HAS_AVX2, reason="requires AVX2")
-@pytest.mark.parametrize(
-    ("version", "has_old_names"),
-    [("1.26.0", True), ("2.4.6", True), ("2.5.5", True), ("2.6.0rc1", False), ("2.10.1", False), ("3.0.0", False)],
-)
-def test_guests_name_only_cpu_features_that_numpy_accepts_silently(tmp_path, version, has_old_names) -> None:
-    metadata = tmp_path / f"numpy-{version}.dist-info" / "METADATA"
-    metadata.parent.mkdir()
-    metadata.write_text(f"Name: numpy\nVersion: {version}\n")
-    script = f"import sys; sys.path.insert(0, {str(tmp_path)!r})\n"
-    script += "from testbed.engines.virtual.guest import GUEST_ENV; print(GUEST_ENV['NPY_DISABLE_CPU_FEATURES'])"
-    names = subprocess.check_output([sys.executable, "-c", script], text=True, timeout=TIMEOUT).strip()
-    old_names = "AVX512F,AVX512_SKX," if has_old_names else ""
-    assert names == f"X86_V4,{old_names}AVX512_ICL,AVX512_SPR"
+def test_numpy_silently_disables_all_of_avx512() -> None:
+    script = "import json, numpy; print(json.dumps(numpy.show_config('dicts')['SIMD Extensions'].get('found', [])))"
+    command = [sys.executable, "-W", "error", "-c", script]
+    features = json.loads(subprocess.check_output(command, env=os.environ | DETERMINISTIC_ENV, timeout=TIMEOUT))
+    assert [name for name in features if name == "X86_V4" or name.startswith("AVX512")] == []

@@ -16,11 +16,11 @@ from testbed.record.provenance.environment import collect_environment
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import write_rows
 from testbed.runner.forecast import build_forecast
-from testbed.runner.loading import read_single
 from testbed.runner.reuse.staleness import find_pending_runs
 from testbed.spec.run import AlgorithmConfig, Container, MetricConfig, ProgramSpec, RunSpec
 from testbed.workload.datasets.registry import INSTALLERS, load_dataset
 from tests.support.image_archive import build_layer, write_archive, write_oci
+from tests.support.loading import read_single
 from tests.support.result_factory import make_run_spec
 
 EXPERIMENT = """\

@@ -16,12 +16,13 @@ from testbed.analysis.comparison import summarise
 from testbed.node.algorithm_loader import make_algorithm
 from testbed.paths import EXPERIMENTS, NETWORKS, PROJECT
 from testbed.record.results import load_results
-from testbed.runner.loading import read_experiment, read_single
+from testbed.runner.loading import read_experiment
 from testbed.setup import preview
 from testbed.spec.loader.ineffective_settings import check_containers
 from testbed.spec.search.planning import apply_point
 from testbed.tools.studies.published import read_publication
 from tests.support.cli import run_without_report
+from tests.support.loading import read_single
 
 SMALL = """
 network: four-regions

@@ -46,8 +46,6 @@ class FluidModel:
         self._new_flows: dict[int, Flow] = {}
         self._last_id = 0
         self._now = 0.0
-        self.num_rate_updates = 0
-        """Total number of flow rates computed."""
 
     def start(self, now: float, path: tuple[int, ...], size: float, max_rate: float = math.inf) -> Flow:
         """Start a flow of `size` bytes at up to `max_rate` bytes/s."""
@@ -167,7 +165,6 @@ class FluidModel:
         for flow_id, flow in new_flows.items():
             if flow_id not in flows:  # no contended ports
                 self._set_rate(flow, self._get_capacity(flow))
-        self.num_rate_updates += len(flows.keys() | new_flows.keys())
 
     def _set_rate(self, flow: Flow, rate: float) -> None:
         if rate == flow.rate and flow.generation:

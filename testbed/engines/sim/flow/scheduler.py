@@ -40,8 +40,6 @@ class FlowScheduler:
         self.paths = PathTable(network)
         self.port_bytes = [0.0] * len(self.paths.names)
         """Wire bytes of finished flows, by port."""
-        self.num_completed = 0
-        """Number of completed flows."""
         self.is_coarse = False
         """See `RunSpec.has_coarse_flows`."""
         self.senders: dict[int | None, set[Sender]] = defaultdict(set)
@@ -147,7 +145,6 @@ class FlowScheduler:
     def _update(self) -> None:
         self._update_pending = False
         for flow in self._fluid.advance(self._loop.time()):
-            self.num_completed += 1
             self._remove(flow, 0.0).on_sent()
         if not self._update_pending:
             self._set_timer(self._fluid.next_completion())

@@ -12,6 +12,18 @@ from testbed.engines.sim.flow.fluid import Flow, FluidModel
 PORTS = st.lists(st.sampled_from([1.0, 2.0, 5.0, 10.0, 100.0]), min_size=1, max_size=5)
 
 
+class RecordingModel(FluidModel):
+    """A model that lists the flows whose rates it has computed."""
+
+    def __init__(self, capacities: list[float]) -> None:
+        super().__init__(capacities)
+        self.computed: list[Flow] = []
+
+    def _set_rate(self, flow: Flow, rate: float) -> None:
+        self.computed.append(flow)
+        super()._set_rate(flow, rate)
+
+
 def test_single_flow_runs_at_bottleneck_rate() -> None:
     fluid = FluidModel([100.0, 25.0, math.inf])
     flow = fluid.start(3.0, (0, 1, 2), 50.0)
@@ -38,14 +50,14 @@ def test_completion_frees_bandwidth() -> None:
 
 
 def test_unrelated_flows_are_not_recomputed() -> None:
-    fluid = FluidModel([10.0, 10.0])
+    fluid = RecordingModel([10.0, 10.0])
     for _ in range(50):
         fluid.start(0, (0,), 100)
     fluid.next_completion()
-    before = fluid.num_rate_updates
-    fluid.start(0, (1,), 100)
+    fluid.computed.clear()
+    flow = fluid.start(0, (1,), 100)
     fluid.next_completion()
-    assert fluid.num_rate_updates == before + 1
+    assert fluid.computed == [flow]
 
 
 def test_flow_stalls_at_zero_capacity_and_resumes() -> None:
@@ -103,12 +115,12 @@ def check_max_min(fluid: FluidModel, capacities: list[float], active: dict[Flow,
 
 
 def test_flows_are_not_recomputed_through_a_port_that_cannot_be_full() -> None:
-    fluid = FluidModel([25.0, 10.0, 10.0, 10.0])
+    fluid = RecordingModel([25.0, 10.0, 10.0, 10.0])
     flows = []
     for port in (1, 2):
         flows.append(fluid.start(0, (0, port), 100))
         fluid.next_completion()
-    assert fluid.num_rate_updates == 2
+    assert fluid.computed == flows
     flows.append(fluid.start(0, (0, 3), 100))
     assert [fluid.get_rate(flow) for flow in flows] == pytest.approx([25 / 3] * 3)
 

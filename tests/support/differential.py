@@ -4,6 +4,7 @@ import math
 from collections import Counter
 from dataclasses import dataclass
 from itertools import pairwise, permutations
+from pathlib import Path
 from random import Random
 
 from testbed.network import presets
@@ -11,8 +12,8 @@ from testbed.network.model import FRAME_SIZE, MSS, Channel, Network, Tcp
 from testbed.network.routes import find_site_paths
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmConfig, Compute, FidelityConfig, RunSpec, Workload
-from testbed.tools.calibrate.plan import PROBE_DIR
 
+PROBE_FILE = Path(__file__).with_name("transfers.py")
 MAX_TRAFFIC = 2e9
 """Maximum bytes per case, counted once per link traversed."""
 INITIAL_WINDOW = 10 * MSS
@@ -27,7 +28,7 @@ class Case:
     topology: str
     """Topology name: star, ring or mesh."""
     pattern: str
-    """Traffic pattern: server, neighbour or all-to-all. See `testbed.tools.calibrate.probes.transfers`."""
+    """Traffic pattern: server, neighbour or all-to-all. See `PROBE_FILE`."""
     workers: int
     rate: float
     """Link rate in bit/s."""
@@ -49,7 +50,7 @@ class Case:
 
     def build_run(self, engine: str) -> RunSpec:
         """Build the run for `engine`. It ends when all messages have arrived."""
-        probe = AlgorithmConfig("transfers", "transfers", {"pattern": self.pattern}, str(PROBE_DIR / "transfers.py"))
+        probe = AlgorithmConfig("transfers", "transfers", {"pattern": self.pattern}, str(PROBE_FILE))
         timeout = 600 + 20 * self.compute_ideal_time()
         return RunSpec(
             f"case-{self.seed}-{engine}", probe, 1, self.build_network(), Tcp(self.congestion),

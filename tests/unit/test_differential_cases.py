@@ -2,8 +2,8 @@
 
 import pytest
 
-from testbed.tools.calibrate.differential import Case, generate_case
-from testbed.tools.calibrate.differential_runs import Measurement
+from tests.support.differential import Case, generate_case
+from tests.support.differential_runs import Measurement
 
 
 def test_cases_are_reproducible_and_span_their_ranges() -> None:

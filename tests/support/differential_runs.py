@@ -1,23 +1,14 @@
 """Run generated transfer experiments on the virtual and sim engines, and compare their times."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from pathlib import Path
-from tempfile import TemporaryDirectory
 
-from testbed.engines.preflight import require_engines
-from testbed.engines.virtual.capacity import require_memory
-from testbed.record.run_dir import RunDir
 from testbed.record.tables import read_rows
-from testbed.runner.executor import LocalExecutor
-from testbed.spec.run import FlowModel, RunSpec, TorchConfig
-from testbed.tools.calibrate.differential import Case
+from testbed.spec.run import FlowModel, RunSpec
+from testbed.tools.measure.temporary_run import run_in_temp_dir
+from tests.support.differential import Case
 
 TOLERANCE = 2.0
 """Maximum allowed ratio between two timings."""
-TIMEOUT = 1200.0
-"""Wall-clock timeout per run, in seconds."""
 
 
 @dataclass(frozen=True)
@@ -41,22 +32,6 @@ class Measurement:
             "virtual slower than ideal TCP": self.virtual > TOLERANCE * self.ideal,
         }
         return [name for name, failed in checks.items() if failed]
-
-
-@contextmanager
-def run_in_temp_dir(run: RunSpec) -> Iterator[RunDir]:
-    """Execute a run and yield its temporary directory.
-
-    Raises:
-        RuntimeError: If the run fails, which includes exhausting a shared resource.
-    """
-    run = replace(run, torch=TorchConfig(processes=1))
-    require_memory([run])
-    with TemporaryDirectory() as results:
-        run_dir = RunDir.for_run(Path(results), run)
-        if LocalExecutor(require_engines([run]), 1, TIMEOUT).run([(run, run_dir)], lambda _: None, keep_going=False):
-            raise RuntimeError(f"{run.experiment}: {run_dir.failure}")
-        yield run_dir
 
 
 def measure_case(case: Case, model: str = "auto") -> Measurement:
