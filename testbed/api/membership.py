@@ -1,7 +1,5 @@
 """Interface through which an algorithm learns which peers are alive."""
 
-from __future__ import annotations  # lists the protocols' attributes in their `__dict__`
-
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
