@@ -18,7 +18,7 @@ def fail_on_load() -> Dataset:
     raise AssertionError
 
 
-TWO_CLASSES = DatasetInfo(Modality.TABLE, (1,), 2, 8, fail_on_load, min_class_size=4)
+TWO_CLASSES = DatasetInfo(Modality.TABLE, (1,), 2, 8, load=fail_on_load, min_class_size=4)
 
 
 def test_scores_are_weighted_by_local_distribution() -> None:

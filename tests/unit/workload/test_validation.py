@@ -103,7 +103,7 @@ def test_feasibility_accounts_for_validation_split() -> None:
     assert check_partition("digits", "iid", 1438, validation=0.1).startswith(
         "digits has only 1294 samples for 1438 workers"
     )
-    info = DatasetInfo(Modality.TABLE, (4,), 50, 52, lambda: DIGITS, min_class_size=1)  # 52 samples in 50 classes
+    info = DatasetInfo(Modality.TABLE, (4,), 50, 52, load=lambda: DIGITS, min_class_size=1)  # 52 samples in 50 classes
     assert subtract_validation(info, "iid", 0.1).num_samples == 0
 
 

@@ -30,7 +30,7 @@ from testbed.usercode.reference import Reference
 from testbed.usercode.workload_calls import is_code
 from testbed.usercode.workload_process import raise_if_interrupted
 from testbed.workload.datasets import cache
-from testbed.workload.datasets.base import Array
+from testbed.workload.datasets.base import Array, Metadata
 from testbed.workload.datasets.char_lm import read_characters
 from testbed.workload.datasets.user import entries
 from testbed.workload.datasets.user.dependencies import stamp_paths, track_dependencies
@@ -38,7 +38,7 @@ from testbed.workload.datasets.user.fingerprint import Fingerprint, record_opens
 from testbed.workload.datasets.user.global_state import watch_globals
 from testbed.workload.datasets.user.lazy import allow_process_pools, is_lazy
 from testbed.workload.datasets.user.lazy_inspection import SampleHashes, inspect_lazy
-from testbed.workload.datasets.user.validation import PAIRED_GROUPS, Metadata, check_arrays
+from testbed.workload.datasets.user.validation import PAIRED_GROUPS, check_arrays
 from testbed.workload.seeding import list_changed_rngs
 
 # The keys of an entry's record.

@@ -22,10 +22,10 @@ def _fail_on_load() -> Dataset:
 
 
 def make_image_info(channels: int, size: int, classes: int = 10) -> DatasetInfo:
-    return DatasetInfo(Modality.IMAGE, (channels, size, size), classes, 100, _fail_on_load)
+    return DatasetInfo(Modality.IMAGE, (channels, size, size), classes, 100, load=_fail_on_load)
 
 
-TEXT = DatasetInfo(Modality.TEXT, (12,), 90, 100, _fail_on_load)
+TEXT = DatasetInfo(Modality.TEXT, (12,), 90, 100, load=_fail_on_load)
 
 
 def make_small_info(name: str) -> DatasetInfo:
@@ -72,7 +72,7 @@ def flatten_parameters(net: nn.Module) -> tuple[torch.Tensor, torch.Tensor]:
         (lstm, TEXT, 820_522 + 2 * 4 * 256),
         # GPT-2: 12 w^2 + 13 w per block, token and position embeddings, and the final LayerNorm.
         (transformer, TEXT, 4 * (12 * 128**2 + 13 * 128) + (90 + 12) * 128 + 2 * 128),
-        (transformer, DatasetInfo(Modality.TEXT, (64,), 65, 100, _fail_on_load), 809_856),  # on Tiny Shakespeare
+        (transformer, DatasetInfo(Modality.TEXT, (64,), 65, 100, load=_fail_on_load), 809_856),  # on Tiny Shakespeare
     ],
 )
 def test_parameter_count(factory: Callable[[DatasetInfo], nn.Module], info: DatasetInfo, published: int) -> None:

@@ -8,7 +8,7 @@ import numpy as np
 import pyarrow as pa
 
 from testbed.spec.table_reference import TableReference
-from testbed.workload.datasets.base import Array, DataCaveat, DatasetError
+from testbed.workload.datasets.base import Array, DataCaveat, DatasetError, Metadata
 from testbed.workload.datasets.user.split import Split, Splitter
 from testbed.workload.datasets.user.tables.sheet import Sheet, fold_category
 from testbed.workload.datasets.user.tables.table_columns import (
@@ -22,7 +22,7 @@ from testbed.workload.datasets.user.tables.table_features import Features, encod
 from testbed.workload.datasets.user.tables.table_files import list_table_files, pair_files
 from testbed.workload.datasets.user.tables.table_problems import TableProblems
 from testbed.workload.datasets.user.tables.table_split import UnusedColumns, split_table
-from testbed.workload.datasets.user.validation import PAIRED_GROUPS, Metadata, check_arrays
+from testbed.workload.datasets.user.validation import PAIRED_GROUPS, check_arrays
 
 
 @contextmanager
