@@ -13,6 +13,7 @@ from testbed.terminal.console import echo, echo_unwrapped, show
 from testbed.usercode.confinement.context import report_unconfined
 lazy from testbed.analysis.quantities import format_duration
 lazy from testbed.analysis.text.sweep import format_sweep_headline
+lazy from testbed.engines.estimates.runtime_estimate import estimate_runtime
 lazy from testbed.engines.preflight import require_programs, require_workload
 lazy from testbed.engines.virtual.capacity import require_memory
 lazy from testbed.runner.executor import LocalExecutor
@@ -127,8 +128,6 @@ def _show_runs(sweep: Sweep, file: Path | str) -> None:
 
 def _show_duration(plan: ExperimentPlan) -> None:
     """Print the rough duration of the pending trials and runs if it is long, and what would shorten it."""
-    from testbed.engines.estimates.runtime_estimate import estimate_runtime
-
     runs = plan.specs
     if not runs or any(run.algorithm.programs for run in runs):  # a program's cost is unknown
         return

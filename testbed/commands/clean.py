@@ -16,6 +16,7 @@ lazy from testbed.engines.cleanup import Orphan, find_orphans
 lazy from testbed.engines.live.cleanup import DockerUnavailableError, find_orphaned_containers
 lazy from testbed.record.run_dir import DirectoryLockedError, RunDir, find_run_dirs, lock_experiment
 lazy from testbed.record.superseded import find_superseded, is_rerun
+lazy from testbed.system.locks import supports_locks
 
 
 def clean(
@@ -59,8 +60,6 @@ def _find_orphans() -> Iterator[Orphan]:
 
 def _find_superseded(results: Path) -> Iterator[Orphan]:
     """Yield superseded runs and unfinished reruns while holding the corresponding experiment lock."""
-    from testbed.system.locks import supports_locks
-
     if not results.is_dir():
         raise UserError(f"{results}: no such directory; specify the results directory with --results")
     for path in [*find_superseded(results), *filter(is_rerun, find_run_dirs(results, reruns=True))]:

@@ -14,9 +14,11 @@ from testbed.listing import format_count, join_names
 from testbed.spec.engines import ENGINES, LOCAL_ENGINES
 from testbed.system.checks import Check, format_checks, get_failed_checks
 lazy from testbed.engines.virtual.benchmark import BenchmarkError, measure_throughput
+lazy from testbed.engines.virtual.capacity import get_max_guests, get_max_workers, get_memory_budget
 lazy from testbed.engines.virtual.checks import suggest_kernel_fix
 lazy from testbed.engines.virtual.kernel.lookup import find_kernel
 lazy from testbed.spec.parsing.diagnostics import format_unknown
+lazy from testbed.system.resources import count_cpus, get_free_memory
 lazy from testbed.usercode.confinement.execution import find_refusal
 
 DEFAULT_ENGINE = next(iter(ENGINES))
@@ -64,14 +66,10 @@ def doctor(
 
 def _measure(by_engine: dict[str, list[Check]]) -> HostCapacity:
     """Measure the machine's capacity, benchmarking a guest if possible. A boot failure is added to `by_engine`."""
-    from testbed.system.resources import count_cpus, get_free_memory
-
     host = HostCapacity(count_cpus(), get_free_memory())
     checks = by_engine.get("virtual")
     if checks is None or get_failed_checks(checks):
         return host
-    from testbed.engines.virtual.capacity import get_max_guests, get_max_workers, get_memory_budget
-
     kernel = find_kernel()
     assert kernel is not None
     try:

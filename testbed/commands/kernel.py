@@ -9,6 +9,7 @@ import typer
 
 from testbed.errors import UserError
 from testbed.paths import PACKAGE, SETUP_COMMAND
+lazy from testbed.engines.virtual.kernel.__main__ import main
 lazy from testbed.engines.virtual.kernel.lookup import find_kernel
 lazy from testbed.engines.virtual.kernel.recipe import require_platform
 
@@ -26,8 +27,6 @@ def build_kernel(
     Installs missing system packages first, if apt and root are available. The build takes several minutes, and resumes
     if it was interrupted.
     """
-    from testbed.engines.virtual.kernel.__main__ import main
-
     if source is not None and not source.is_file():
         raise UserError(f"--source: {source} is not a file; pass a Linux 6.1 tarball or Debian package")
     require_platform()

@@ -38,6 +38,7 @@ lazy from testbed.runner.reporting.generated_files import warn_about_outdated_re
 lazy from testbed.runner.reporting.report_cache import reuse_outputs
 lazy from testbed.runner.reporting.stored_runs import compare, compare_directory
 lazy from testbed.runner.upgrades import UpgradeError
+lazy from testbed.spec.engines import ENGINES
 lazy from testbed.spec.loader.experiment_name import read_name
 lazy from testbed.terminal.listener import TerminalListener
 
@@ -129,8 +130,6 @@ def _compare_file(
 
 def _guess_results(file: Path, results: Path, engine: Engine | None, name: str | None) -> Path:
     """Return the directory of an experiment's runs, without validating its file."""
-    from testbed.spec.engines import ENGINES
-
     name = name or read_name(file)
     names = [f"{name}-{engine}", name] if engine else [name, *(f"{name}-{other}" for other in ENGINES)]
     root = next(filter(contains_runs, (results / name for name in names)), None)

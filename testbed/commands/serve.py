@@ -10,9 +10,12 @@ from socket import AF_INET, AF_INET6, create_server, getfqdn, gethostname, socke
 from typing import Annotated
 
 import typer
+lazy from uvicorn import Config, Server
 
 from testbed.commands.options import check_path
 from testbed.errors import UserError
+lazy from testbed.tools.dashboard.host_check import ANY_ADDRESS
+lazy from testbed.tools.dashboard.server import LOOPBACK, create_app
 
 DEFAULT_RESULTS = Path("results")
 SHUTDOWN_TIMEOUT = 3
@@ -34,20 +37,15 @@ def serve(
         if not re.fullmatch(r"[\w.*-]+", name):
             raise UserError(f'--allow-host: "{name}" is not a host name; omit scheme and port, as in "lab.example.org"')
     with _listen(host, port) as listener:
-        from uvicorn import Config, Server
-
-        from testbed.tools.dashboard.host_check import ANY_ADDRESS
-        from testbed.tools.dashboard.server import LOOPBACK, create_app
-
         address, bound_port = listener.getsockname()[:2]
         loopback = ip_address(address).is_loopback
         url_host = f"[{host}]" if ":" in host else host
         if loopback or ip_address(address).is_unspecified:
             url_host = "localhost"
-        typer.echo(f"http://{url_host}:{bound_port} is serving {results}; press Ctrl-C to stop")
         external = [] if loopback else [ANY_ADDRESS, gethostname(), f"{gethostname()}.local", getfqdn()]
         app = create_app(results, [*LOOPBACK, address, host, *external, *(allow_host or ())])
         config = Config(app, log_level="warning", access_log=False, timeout_graceful_shutdown=SHUTDOWN_TIMEOUT)
+        typer.echo(f"http://{url_host}:{bound_port} is serving {results}; press Ctrl-C to stop")
         try:
             Server(config).run([listener])
         except KeyboardInterrupt:

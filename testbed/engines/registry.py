@@ -6,6 +6,16 @@ from typing import TYPE_CHECKING, Protocol
 
 from testbed.spec.engines import ENGINES
 from testbed.system.checks import Check
+lazy from testbed.engines.emulated.engine import Timeouts
+lazy from testbed.engines.hosts.coordinator import get_coordinator
+lazy from testbed.engines.hosts.engine import HostsEngine
+lazy from testbed.engines.live import checks as live
+lazy from testbed.engines.live.engine import LiveEngine
+lazy from testbed.engines.programs.engine import ProgramEngine
+lazy from testbed.engines.sim.engine import SimEngine
+lazy from testbed.engines.virtual import checks as virtual
+lazy from testbed.engines.virtual.engine import VirtualEngine
+lazy from testbed.system.dependencies import check_python
 
 if TYPE_CHECKING:
     from testbed.engines.scheduler import ProgressCallback, WorkItem
@@ -41,25 +51,13 @@ def create_engine(
     """
     info = ENGINES[run.engine]
     if info.simulated:
-        from testbed.engines.sim.engine import SimEngine
-
         return SimEngine(on_progress, jobs=jobs, timeout=timeout, pdb=pdb)
     if info.real_network:
-        from testbed.engines.hosts.coordinator import get_coordinator
-        from testbed.engines.hosts.engine import HostsEngine
-
         return HostsEngine(get_coordinator(), on_progress, timeout)
     if run.algorithm.programs:
-        from testbed.engines.programs.engine import ProgramEngine
-
         kernel = kernel if info.needs_kernel else None
         return ProgramEngine(kernel, on_progress, jobs=jobs, timeout=timeout, keep_going=keep_going)
-    from testbed.engines.emulated.engine import Timeouts
-    from testbed.engines.virtual.engine import VirtualEngine
-
     if info.real_time:
-        from testbed.engines.live.engine import LiveEngine
-
         return LiveEngine(on_progress, limits=Timeouts(timeout), keep_going=keep_going)
     assert kernel is not None
     return VirtualEngine(kernel, on_progress, jobs=jobs, limits=Timeouts(timeout), keep_going=keep_going)
@@ -68,13 +66,7 @@ def create_engine(
 def check_host(engine: str) -> list[Check]:
     """Check the host against all requirements of an engine, including optional ones."""
     if ENGINES[engine].real_time and ENGINES[engine].emulated:
-        from testbed.engines.live import checks as live
-
         return live.check_requirements()
     if ENGINES[engine].needs_kernel:
-        from testbed.engines.virtual import checks as virtual
-
         return virtual.check_requirements()
-    from testbed.system.dependencies import check_python
-
     return [check_python()]

@@ -30,6 +30,7 @@ from testbed.workload.backends.base import resolve_torch
 lazy from testbed.analysis.measures.failures.stalls import find_stalls
 lazy from testbed.analysis.text.failures import format_wait
 lazy from testbed.engines.estimates.runtime_estimate import RuntimePredictor
+lazy from testbed.engines.sim.startup.forkserver import start_server
 lazy from testbed.record.results import load_single_run
 lazy from testbed.runner.cluster.executor import connect
 lazy from testbed.runner.cluster.validation import require_dask
@@ -117,8 +118,6 @@ def open_executor(
     if not cluster or not runs:
         simulated = [run for run in runs if ENGINES[run.engine].simulated]
         if simulated:
-            from testbed.engines.sim.startup.forkserver import start_server
-
             start_server(simulated)  # start early to hide its startup latency
         yield LocalExecutor(kernel, jobs, timeout, pdb)
         return

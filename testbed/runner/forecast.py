@@ -11,7 +11,12 @@ from testbed.record.progress_file import FILE, read_report
 from testbed.record.run_dir import RunDir
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
-lazy from testbed.engines.estimates.runtime_estimate import TARGET_FRACTION, RuntimePredictor, estimate_makespan
+lazy from testbed.engines.estimates.runtime_estimate import (
+    TARGET_FRACTION,
+    RuntimePredictor,
+    estimate_makespan,
+    estimate_runtime,
+)
 lazy from testbed.record.progress import Progress
 
 MIN_PROGRESS = 0.2
@@ -61,8 +66,6 @@ class EtaEstimator:
         jobs: int,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        from testbed.engines.estimates.runtime_estimate import estimate_runtime
-
         self._clock, self._start_time = clock, clock()
         self._progress = {(run.title, run.seed): 0.0 for run in runs}
         self._unfinished = {(run.title, run.seed): run for run in runs}

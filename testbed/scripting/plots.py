@@ -8,14 +8,18 @@ lazy from matplotlib.figure import Figure
 
 from testbed.errors import UserError
 lazy from testbed.analysis.comparison import Comparison
+lazy from testbed.analysis.figures.drawing.layout import finalise_layout
 lazy from testbed.analysis.figures.drawing.paper_layout import PaperFigure
 lazy from testbed.analysis.figures.drawing.run_selection import analyse_run
 lazy from testbed.analysis.figures.metric_vs_time import plot_metric_vs_time
 lazy from testbed.analysis.figures.paper.along_sweep import plot_sweep_breakdown, plot_sweep_speedups
+lazy from testbed.analysis.figures.paper.breakdown import plot_breakdown
 lazy from testbed.analysis.figures.paper.final_scores import plot_final_scores
+lazy from testbed.analysis.figures.paper.speedups import plot_speedups
 lazy from testbed.analysis.figures.paper.time_to_target import plot_time_to_target
 lazy from testbed.analysis.figures.peer_selection import plot_peer_selection
 lazy from testbed.analysis.figures.timeline import timeline
+lazy from testbed.analysis.figures.traffic import plot_traffic
 lazy from testbed.analysis.measures.peer_selection import list_planning_algorithms
 lazy from testbed.analysis.speed_tables import describe_unusable_baseline
 lazy from testbed.runner.reporting.comparison import DirectoryComparison
@@ -72,8 +76,6 @@ class Plots(ABC):
         Returns:
             The figure, or None if there is nothing to compare.
         """
-        from testbed.analysis.figures.paper.speedups import plot_speedups
-
         label = self._find_label(baseline) if baseline else ""
         if comparison := self._get_comparison():
             sweep = replace(comparison.sweep, baseline=label)
@@ -91,8 +93,6 @@ class Plots(ABC):
         Returns:
             The figure, or None if no steps were recorded.
         """
-        from testbed.analysis.figures.paper.breakdown import plot_breakdown
-
         comparison = self._get_comparison()
         if comparison and len(comparison.configs) > 1:
             return _finalise(plot_sweep_breakdown(comparison.sweep, [results for _, results in comparison.configs]))
@@ -128,8 +128,6 @@ class Plots(ABC):
         Returns:
             The figure, or None if no messages were recorded.
         """
-        from testbed.analysis.figures.traffic import plot_traffic
-
         return _finalise(plot_traffic(self._select_run(algorithm, seed)))
 
     def plot_peers(self, algorithm: str | None = None, seed: int | None = None) -> Figure | None:
@@ -149,8 +147,6 @@ class Plots(ABC):
 
 
 def _finalise(figure: PaperFigure | None) -> Figure | None:
-    from testbed.analysis.figures.drawing.layout import finalise_layout
-
     if figure is not None:
         finalise_layout(figure)
     return figure

@@ -4,6 +4,7 @@ from importlib.metadata import PackageNotFoundError, version
 
 from testbed.system.checks import Check
 from testbed.system.dependencies import format_install_command
+lazy from testbed.engines.mininet.sdn.checks import find_missing_dependency
 
 
 def check_mininet() -> Check:
@@ -20,8 +21,6 @@ def check_mininet() -> Check:
 
 def check_sdn(optional: bool = True) -> Check:
     """Check the dependencies of SDN forwarding."""
-    from testbed.engines.mininet.sdn.checks import find_missing_dependency
-
     label = 'Open vSwitch and os-ken, for "forwarding: sdn"'
     if missing := find_missing_dependency():
         name, command = missing

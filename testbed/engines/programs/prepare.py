@@ -22,6 +22,7 @@ from testbed.errors import UserError
 from testbed.network.model import Network
 from testbed.spec.run import ProgramSpec, RunSpec
 from testbed.usercode.credentials import MASK, is_digest
+lazy from testbed.spec.parsing.diagnostics import format_unknown
 
 
 def prepare_programs(
@@ -81,8 +82,6 @@ def _assign_name(process: Process, used_names: set[str]) -> Process:
 
 
 def _resolve_hosts(names: Sequence[str], network: Network) -> Sequence[str]:
-    from testbed.spec.parsing.diagnostics import format_unknown
-
     names = [network.resolve_name(name) for name in names]
     for name in names:
         if name not in network.hosts:

@@ -20,6 +20,8 @@ from testbed.system.checks import Check, add_sudo
 from testbed.system.dependencies import check_python
 from testbed.system.resources import is_container
 from testbed.system.workdirs import GuestPathError, find_temp_root, validate_guest_paths
+lazy from testbed.engines.emulated.status import RESULTS_DIR
+lazy from testbed.engines.virtual.guest import Guest
 
 MIN_FREE_SPACE = 512 * 2**20
 """Minimum free bytes for the file that backs guest memory. A small run uses most of this."""
@@ -97,9 +99,6 @@ def _suggest_temp_dir() -> str:
 
 def check_boot(kernel: Path) -> Check:
     """Check that a guest boots and runs Python. Success is cached until the host, sandbox or kernel changes."""
-    from testbed.engines.emulated.status import RESULTS_DIR
-    from testbed.engines.virtual.guest import Guest
-
     label, stamp, status = "a guest that boots", get_cache_dir() / "booted", kernel.stat()
     key = ""
     with suppress(OSError):

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from testbed.errors import UserError
 from testbed.spec.engines import ENGINES
 from testbed.system.slurm import EXAMPLE_COMMAND, SLURM, is_in_job
+lazy from testbed.system.dependencies import format_install_command
 
 if TYPE_CHECKING:
     from testbed.spec.run import RunSpec
@@ -42,7 +43,5 @@ def require_job() -> None:
 def require_dask() -> None:
     """Raise UserError if Dask is not installed."""
     if find_spec("distributed") is None:
-        from testbed.system.dependencies import format_install_command
-
         command = format_install_command("distributed")
         raise UserError(f"--cluster needs the package distributed; install it with: {command}")

@@ -21,8 +21,10 @@ from testbed.tools.calibrate.plan import build_probes, select_first_seed
 lazy from testbed.analysis.checks.simulation import format_sim_caveat
 lazy from testbed.analysis.figures.comparison import save_comparison
 lazy from testbed.engines.virtual.capacity import require_memory
+lazy from testbed.record import load_results
 lazy from testbed.spec.loader.experiment import Experiment
 lazy from testbed.tools.calibrate.errors import compare_engines
+lazy from testbed.workload.layout import get_model_bytes
 
 
 @dataclass(frozen=True)
@@ -40,8 +42,6 @@ class CalibrationResult:
 
 def calibrate(file: Path, results: Path, jobs: int | None, timeout: float, listener: Listener) -> CalibrationResult:
     """Run an experiment's first seed and the network probes on both engines, and compare their times."""
-    from testbed.workload.layout import get_model_bytes
-
     experiments = {engine: _read_tuned(file, engine, results) for engine in ("virtual", "sim")}
     simulated, runs = experiments["sim"]
     require_workload(runs)
@@ -76,8 +76,6 @@ def _read_tuned(file: Path, engine: str, results: Path) -> tuple[Experiment, lis
 
 def _compare(results: Path, experiment: Experiment, virtual_name: str, num_failed: int) -> CalibrationResult:
     """Compare the two engines' records, store the result, and redraw the simulated figure."""
-    from testbed.record import load_results
-
     root = results / experiment.name
     runs = [(config.label, experiment.seeds[0]) for config in experiment.algorithms]
     run_results = [load_results(results, name, runs) for name in (experiment.name, virtual_name)]

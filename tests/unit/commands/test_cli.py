@@ -2,9 +2,7 @@
 
 import json
 import os
-import sys
 from pathlib import Path
-from types import ModuleType
 from typing import get_args
 
 import pytest
@@ -58,9 +56,7 @@ def test_sim_engine_needs_no_kernel(tmp_path: Path, monkeypatch: pytest.MonkeyPa
             calls.extend(sorted({(run.engine, str(folder.path.parents[1])) for run, folder in work}))
             return len(work)
 
-    stub = ModuleType("testbed.engines.sim.engine")
-    vars(stub)["SimEngine"] = SimEngine
-    monkeypatch.setitem(sys.modules, stub.__name__, stub)
+    monkeypatch.setattr("testbed.engines.registry.SimEngine", SimEngine)
     monkeypatch.setenv("TESTBED_KERNEL", "/nowhere/linux")
     monkeypatch.chdir(tmp_path)
     (tmp_path / "x.yaml").write_text(EXPERIMENT)

@@ -14,7 +14,7 @@ from testbed.record.provenance.invocation import read_command
 from testbed.runner.loading import find_builtin_experiment, install_builtin_datasets, read_experiment
 from testbed.runner.validation.settings_checks import find_settings_caveats
 from testbed.spec.loader.sweep import Sweep
-from testbed.workload.datasets import fashion_mnist, registry
+from testbed.workload.datasets import fashion_mnist
 from tests.support.cli import print_comparison, run_cli, run_without_report
 
 pytestmark = pytest.mark.exhaustive
@@ -306,7 +306,7 @@ def test_builtin_experiment_installs_its_dataset(tmp_path: Path, monkeypatch: py
     sweeps = read_experiment(Path("quickstart"), settings=settings), read(tmp_path, *settings)
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     monkeypatch.setattr(fashion_mnist, "_has_package", lambda: False)
-    monkeypatch.setattr(registry, "install_dataset", installed.append)
+    monkeypatch.setattr("testbed.runner.loading.install_dataset", installed.append)
     for sweep in sweeps:  # only the first is built in
         install_builtin_datasets(sweep)
     assert installed == ["fashion-mnist"]

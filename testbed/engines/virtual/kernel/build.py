@@ -35,6 +35,8 @@ from testbed.paths import SETUP_COMMAND, get_cache_dir
 from testbed.system.atomic_write import write_atomically
 from testbed.system.locks import acquire_lock
 from testbed.system.resources import count_cpus
+lazy from testbed.engines.virtual.kernel.sources import iter_sources
+lazy from testbed.system.downloads.files import hash_file
 
 # Arguments: stage, objects compiled, objects expected (the number varies slightly between releases).
 type ProgressCallback = Callable[[str, int, int], None]
@@ -96,8 +98,6 @@ def build_kernel(lock: int, progress: ProgressCallback, file: Path | None = None
     Raises:
         KernelError: If no source works.
     """
-    from testbed.engines.virtual.kernel.sources import iter_sources
-
     failures: list[str] = []
     tried: set[str] = set()
 
@@ -242,8 +242,6 @@ def _make(runner: CommandRunner, progress: ProgressCallback, *arguments: str) ->
 
 def _install(recipe: Recipe, tree: Path, install_dir: Path, seconds: float) -> None:
     """Install the executable and its metadata with one atomic rename."""
-    from testbed.system.downloads.files import hash_file
-
     staging = tree / "staging"
     staging.mkdir(exist_ok=True)  # may remain from an interrupted build
     (tree / "linux").rename(staging / "linux")

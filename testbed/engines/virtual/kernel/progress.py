@@ -5,6 +5,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TextIO
 
+lazy from rich.console import Console
+lazy from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
+
 from testbed.engines.virtual.kernel.build import EXPECTED_OBJECTS, SKIPPED, ensure_kernel
 
 STEP = "kernel"
@@ -54,9 +57,6 @@ def build_with_progress(lines: bool = False, source: Path | None = None, file: T
     file = file or sys.stdout
     if lines or not file.isatty():
         return ensure_kernel(LineProgress(file), source)
-    from rich.console import Console
-    from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
-
     label = TextColumn(f"{STEP:<12} {{task.fields[stage]}}", markup=False)
     columns = label, BarColumn(), TextColumn("{task.completed}/{task.total} objects"), TimeElapsedColumn()
     with Progress(*columns, console=Console(file=file), transient=True) as bar:

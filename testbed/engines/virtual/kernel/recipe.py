@@ -14,6 +14,7 @@ from pathlib import Path
 
 from testbed.errors import UserError
 from testbed.paths import SETUP_COMMAND, get_cache_dir
+lazy from testbed.system.downloads.files import hash_file
 
 SERIES = "6.1"
 PACKAGE = f"linux-source-{SERIES}"
@@ -139,8 +140,6 @@ def find_source(src_dir: Path = SOURCE_DIR) -> Source:
     Raises:
         KernelError: If there is none.
     """
-    from testbed.system.downloads.files import hash_file
-
     for root in (src_dir, src_dir / PACKAGE):
         for tarball in (root / f"{PACKAGE}.tar{suffix}" for suffix in (".xz", ".bz2", ".gz")):
             if tarball.is_file():

@@ -114,7 +114,8 @@ def test_remaining_time_accounts_for_active_runs(sweep: Sweep) -> None:
 
 def test_remaining_time_needs_two_estimates_per_run(sweep: Sweep, monkeypatch: pytest.MonkeyPatch) -> None:
     estimated: list[RunSpec] = []
-    monkeypatch.setattr(runtime_estimate, "estimate_runtime", lambda run: estimated.append(run) or 1.0)
+    for module in ("testbed.runner.forecast", "testbed.engines.estimates.runtime_estimate"):
+        monkeypatch.setattr(f"{module}.estimate_runtime", lambda run: estimated.append(run) or 1.0)
     countdown = EtaEstimator(sweep.runs, RuntimePredictor(), jobs=1)
     report = countdown.wrap(lambda progress: None)
     for run in sweep.runs:

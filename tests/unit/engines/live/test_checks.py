@@ -84,7 +84,7 @@ def bare_kernel(monkeypatch: pytest.MonkeyPatch) -> None:
         return {name: "" if name in supported else "unknown" for name in names}
 
     monkeypatch.setattr(live, "probe_features", probe)
-    monkeypatch.setattr("testbed.engines.mininet.sdn.checks.find_missing_dependency", lambda: None)
+    monkeypatch.setattr("testbed.engines.emulated.checks.find_missing_dependency", lambda: None)
 
 
 @pytest.mark.usefixtures("bare_kernel")

@@ -32,7 +32,7 @@ def test_listening_on_all_addresses_keeps_the_host_check(tmp_path: Path, monkeyp
     with monkeypatch.context() as patch:
         patch.setattr(serve, "_listen", lambda host, port: nullcontext(listener))
         patch.setattr(serve, "getfqdn", lambda: "machine.example")
-        patch.setattr("testbed.tools.dashboard.server.create_app", lambda root, hosts: allowed.extend(hosts))
+        patch.setattr(serve, "create_app", lambda root, hosts: allowed.extend(hosts))
         patch.setattr("uvicorn.Server.run", lambda self, sockets: None)
         serve.serve(tmp_path, "0.0.0.0", allow_host=["Lab.example"])
     accepted = ["localhost:8000", "192.0.2.7:8000", "[2001:db8::1]:8000", "machine.example", "lab.example:80"]
