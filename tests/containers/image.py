@@ -4,6 +4,8 @@ import os
 import tempfile
 from pathlib import Path
 
+from testbed.paths import get_cache_dir
+from testbed.system.locks import lock_file
 from tests.containers.base_image import ensure_base_image
 from tests.containers.compose import ensure_compose
 from tests.containers.daemon import ensure_daemon
@@ -16,11 +18,13 @@ OWNER = os.getuid() or 1000
 
 
 def build_image(project: Project) -> None:
-    """Build the image of the `testbed` service."""
-    ensure_compose()
-    ensure_base_image(project.daemon)
-    with forward_pip_settings() as settings:
-        project.compose("build", "testbed", timeout=BUILD_TIMEOUT, **settings)
+    """Build the image of the `testbed` service. Wait for any other build, whose layers are then reused."""
+    get_cache_dir().mkdir(parents=True, exist_ok=True)
+    with lock_file(get_cache_dir() / "test-image.lock"):  # each step of the holder has a timeout
+        ensure_compose()
+        ensure_base_image(project.daemon)
+        with forward_pip_settings() as settings:
+            project.compose("build", "testbed", timeout=BUILD_TIMEOUT, **settings)
 
 
 if __name__ == "__main__":
