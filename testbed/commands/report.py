@@ -33,11 +33,11 @@ lazy from testbed.runner.loading import (
     format_rerun_command,
     read_experiment,
 )
+lazy from testbed.runner.replacement import UpgradeError
 lazy from testbed.runner.reporting.comparison import DirectoryComparison, with_baseline
 lazy from testbed.runner.reporting.generated_files import warn_about_outdated_reports
 lazy from testbed.runner.reporting.report_cache import reuse_outputs
 lazy from testbed.runner.reporting.stored_runs import compare, compare_directory
-lazy from testbed.runner.upgrades import UpgradeError
 lazy from testbed.spec.engines import ENGINES
 lazy from testbed.spec.loader.experiment_name import read_name
 lazy from testbed.terminal.listener import TerminalListener

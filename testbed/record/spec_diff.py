@@ -59,7 +59,9 @@ class Change(NamedTuple):
     """Formatted new value. `old` and `new` are both empty if the contents of a data file differ."""
 
     def __str__(self) -> str:
-        return f"{self.name}: {'file contents differ' if is_data_change(self) else f'{self.old} -> {self.new}'}"
+        if not (self.old or self.new):
+            return f"{self.name}: file contents differ"
+        return f"{self.name}: {self.old} -> {self.new}"
 
 
 def diff_specs(old: RunSpec, new: RunSpec) -> list[str]:
@@ -169,11 +171,6 @@ def _hide_derived_keys(horizon: dict[str, Any]) -> None:
 def diff_site_names(old: RunSpec, new: RunSpec) -> list[str]:
     """Return ["site names"] if sites, and hence the recorded ports, were renamed; otherwise an empty list."""
     return [] if align_site_names(old, new) is old else ["site names"]
-
-
-def is_data_change(change: Change) -> bool:
-    """Return whether a change is in a data file, which another testbed version may have parsed differently."""
-    return not (change.old or change.new)
 
 
 def align_site_names(run: RunSpec, reference: RunSpec) -> RunSpec:

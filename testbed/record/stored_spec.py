@@ -9,9 +9,8 @@ from pathlib import Path
 
 from testbed.paths import path_exists
 from testbed.record.longer_horizon import extend_horizon
-from testbed.record.provenance.environment import get_parser_revision
 from testbed.record.provenance.inert_settings import adopt_inert_settings
-from testbed.record.spec_diff import diff_site_names, find_changes, is_data_change
+from testbed.record.spec_diff import diff_site_names, find_changes
 from testbed.spec.hidden_values import hash_hidden_values
 from testbed.spec.horizon import ADAPTIVE, Horizon
 from testbed.spec.parsing.diagnostics import SpecError
@@ -38,8 +37,6 @@ class StoredSpec:
     path: Path
     fingerprint: str
     """Result of `hash_spec` when the file was written; empty if not recorded."""
-    parser_revision: str
-    """Parser revision when the file was written."""
 
     def read(self) -> RunSpec | None:
         """Return the stored spec, or None if it is missing or unreadable."""
@@ -59,16 +56,14 @@ class StoredSpec:
             changes = find_changes(adopt_inert_settings(stored, run, self.path.parent), run)
         except SpecError, UnicodeDecodeError, KeyError:  # KeyError: unknown engine or metric
             return ["spec.yaml is corrupt or incompatible"]
-        same_parser = self.parser_revision == get_parser_revision()
-        return [str(change) for change in changes if same_parser or not is_data_change(change)]
+        return [str(change) for change in changes]
 
     def find_minor_changes(self, run: RunSpec) -> list[str]:
-        """Format the differences that only make the run stale: site names and values parsed from data files."""
+        """Format the differences that only make the run stale, which are those of site names."""
         try:
-            stored = self._load(run)
+            return diff_site_names(self._load(run), run)
         except SpecError, UnicodeDecodeError:
             return []
-        return [*map(str, filter(is_data_change, find_changes(stored, run))), *diff_site_names(stored, run)]
 
     def has_other_exports(self, run: RunSpec) -> bool:
         """Return whether an edit has changed the files that a Mininet script exports to its controller."""

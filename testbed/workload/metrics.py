@@ -32,8 +32,6 @@ class TestOutputs:
         self._configs = configs
         self._prediction: Prediction | None = None
         self._sample_ids = _list_sample_ids(batches)
-        self.reshapes_labels = False
-        """Whether a custom metric would have broadcast the labels in their given shape."""
         predictions = [batch.prediction for batch in batches if batch.prediction is not None]
         if predictions and not all(config.function for config in configs):
             names = ("logits", "target", "valid")
@@ -90,7 +88,6 @@ class TestOutputs:
         if not (is_column and _needs_column(function, targets.dtype)):
             with suppress(BroadcastError):
                 return _call_without_broadcast(function, outputs, targets)
-        self.reshapes_labels = True
         outputs = _select(self._outputs, rows)
         targets = _select(self._targets, rows).reshape(outputs.shape)
         return _call_without_broadcast(function, outputs, targets)

@@ -131,7 +131,7 @@ def test_kill_while_tables_are_written(project: Path) -> None:
 @pytest.mark.parametrize(("seeds", "options"), [("1", ["--rerun-stale"]), ("1..2", [])])
 def test_ctrl_c_after_an_upgrade(project: Path, seeds: str, options: list[str]) -> None:
     file = project / RUN / "env.json"
-    file.write_text(json.dumps(json.loads(file.read_text()) | {"revisions": {"core": 0}}))
+    file.write_text(json.dumps(json.loads(file.read_text()) | {"revisions": {"core": 1000}}))
     original = read_files(project / RUN)
     (project / "x.yaml").write_text(f"{EXPERIMENT}seeds: {seeds}\n")
     run_until_signal(project, "SIGINT", "os.rename", "rerun-seed1/env.json", *options)

@@ -68,8 +68,6 @@ OPTIONS: dict[str, dict[str, Any]] = {
 }
 UNGUARDED = {"engine.live", "dataset.cifar10", "dataset.cifar100", "dataset.tiny-shakespeare"}
 """Components without a reference: real time is not reproducible, and `make setup` does not install these datasets."""
-TRACE_CASES = {"network.trace", "compute.trace"}
-"""Cases that also depend on the component `parser`."""
 
 
 def use_algorithm(name: str, **hyper: Any) -> Case:

@@ -10,12 +10,12 @@ from typing import Any
 from testbed.engines.preflight import require_engines, require_workload
 from testbed.errors import UserError
 from testbed.record.host_usage import TIMING_NOTES
-from testbed.record.revisions import PARSER, get_revision, list_components
+from testbed.record.revisions import get_revision, list_components
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import MEAN, read_rows
 from testbed.runner.executor import LocalExecutor
 from testbed.spec.run import RunSpec
-from tests.regression.cases import TRACE_CASES, build_run
+from tests.regression.cases import build_run
 from tests.support.timeout import TIMEOUT
 
 FILE = Path(__file__).with_name("reference.json")
@@ -107,7 +107,7 @@ def compare_outputs(name: str, old: Output, new: Output) -> list[str]:
 
 
 def list_case_components(name: str) -> list[str]:
-    return list_components(build_run(name)) + ([PARSER] if name in TRACE_CASES else [])
+    return list_components(build_run(name))
 
 
 def collect_revisions(name: str) -> dict[str, int]:
@@ -125,6 +125,6 @@ def find_unversioned_change(name: str, reference: Mapping[str, Any], output: Out
         return ""
     return "\n  ".join([
         f"{name}: results changed without a new revision", *differences,
-        f"If this is intended, increment one of {', '.join(list_case_components(name))} or a new, narrower component",
+        f"If this is intended, increment one of {', '.join(list_case_components(name))}",
         f"in testbed/record/revisions.py, then run: {UPDATE_COMMAND}",
     ])  # fmt: skip

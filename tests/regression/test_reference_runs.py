@@ -56,9 +56,9 @@ def test_quick_cases_exist() -> None:
 
 
 @pytest.mark.exhaustive
-def test_every_feature_and_incremented_component_has_a_case() -> None:
+def test_every_incremented_component_has_a_case() -> None:
     covered = {component for name in CASES for component in reference.list_case_components(name)}
-    assert {*revisions.FEATURES, *dict(revisions.REVISION_LOG)} - covered - UNGUARDED == set()
+    assert revisions.REVISIONS.keys() - covered - UNGUARDED == set()
 
 
 @pytest.mark.parametrize(("key", "error"), [("bytes", 1), ("arrival_times", 1e-5), ("losses", 1e-3)])
@@ -68,10 +68,10 @@ def test_update_needs_an_increment(key: str, error: float, tmp_path: Path, monke
     correct = stored[name]["output"][key][0]
     stored[name]["output"][key][0] += error
     file.write_text(json.dumps(stored))
-    monkeypatch.setattr(revisions, "REVISION_LOG", [*revisions.REVISION_LOG, ("algorithm.ssgd", "unrelated")])
+    monkeypatch.setitem(revisions.REVISIONS, "algorithm.ssgd", revisions.get_revision("algorithm.ssgd") + 1)
     (message,) = update_references([name], file)
     assert f"{key}: " in message and "engine.sim, algorithm.fedavg, model.mlp" in message
     assert reference.load_references(file) == stored
-    revisions.REVISION_LOG.append((name, "a fix"))
+    monkeypatch.setitem(revisions.REVISIONS, name, revisions.get_revision(name) + 1)
     assert update_references([name], file) == []
     assert reference.load_references(file)[name]["output"][key][0] == pytest.approx(correct, rel=1e-5)

@@ -7,8 +7,7 @@ from random import Random
 import pytest
 
 import testbed as tb
-from testbed.network.default_queues import clear_outer_rtts, has_enlarged_queues
-from testbed.record.revisions import list_components
+from testbed.network.default_queues import clear_outer_rtts, size_default_queues
 from testbed.record.spec_diff import find_changes
 from testbed.record.tables import read_rows
 from testbed.runner.loading import read_document
@@ -87,14 +86,14 @@ def test_queue_follows_events_and_relaxations():
 
 @pytest.mark.parametrize("name", ["aws4", "star", "ring", "three-servers", "two-racks"])
 def test_networks_of_direct_paths_keep_their_queues(name):
-    assert not has_enlarged_queues(tb.load_network(name).network, may_change=True)
+    plain = clear_outer_rtts(tb.load_network(name).network)
+    assert size_default_queues(plain) == plain
 
 
-def test_stored_run_is_outdated_instead_of_in_conflict():
+def test_default_queues_are_no_setting_of_a_stored_run():
     run = expand(make_chain(SHORT, FAR))
     stored = replace(run, network=clear_outer_rtts(run.network))
     assert stored != run and find_changes(stored, run) == []
-    assert "network.default_queues" in list_components(stored)
 
 
 def time_transfer(network: str, size: float, engine: str = "sim") -> float:

@@ -1,6 +1,5 @@
 """The variables that code read, and the names in the directories that it listed, decide whether a run is repeated."""
 
-import json
 import shutil
 
 import pytest
@@ -34,19 +33,6 @@ def test_copy_of_a_project_is_compared_with_its_own_directories(tmp_path):
     assert not is_outdated(copy)
     (tmp_path / "copy/shards/b.bin").touch()
     assert is_outdated(copy)
-
-
-def test_run_without_recorded_variables_is_repeated_if_one_is_set(tmp_path, monkeypatch):
-    project = write_project(tmp_path, "sim")
-    project.run()
-    file = project.root / "mine/seed=1/env.json"
-    environment = json.loads(file.read_text())
-    del environment["variables_recorded"]
-    environment["code"] = {key: value for key, value in environment["code"].items() if "variable:" not in key}
-    file.write_text(json.dumps(environment))
-    assert not is_outdated(project)
-    monkeypatch.setenv("OWN_SETTING", "off")
-    assert is_outdated(project)
 
 
 @pytest.mark.slow

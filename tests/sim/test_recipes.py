@@ -13,13 +13,10 @@ from testbed.api import Algorithm, FederatedOptions, FederatedServer, select_cli
 from testbed.engines.sim.simulate import DeadlockError, simulate
 from testbed.node import polling
 from testbed.node.algorithm_loader import make_algorithm
-from testbed.record.revisions import list_components
 from testbed.runner.loading import read_experiment
 from testbed.workload.objective import Objective
 from tests.support.edited_project import MINE, Project
 from tests.support.recipes import NETWORK, NUM_WORKERS, STAR, Recipe
-
-PACE = "workload.lr_schedule.pace"
 
 
 class Outcome:
@@ -59,10 +56,6 @@ def test_fedavg_follows_a_plain_loop(tmp_path, seed):
     recipe = Recipe.draw(seed)
     outcome = Outcome(tmp_path, recipe.to_sections())
     outcome.assert_follows(recipe, outcome.list_selections())
-    is_unequal = "local_epochs" in recipe.hyper and recipe.partition != "iid"
-    components = list_components(outcome.run)
-    assert (PACE in components) == (recipe.hyper["fraction"] < 1 or is_unequal)
-    assert ("horizon.last_round" in components) == ("rounds" not in recipe.horizon)
 
 
 def make_sections(algorithm, horizon, **changes):
@@ -91,7 +84,6 @@ def test_asynchronous_workers_keep_one_pace_whatever_their_data(tmp_path, name, 
     outcome = Outcome(tmp_path, sections)
     for jobs in list(outcome.rates.values())[:pace]:
         assert jobs[0] == pytest.approx([recipe.get_rate(10 * pace * step) for step in range(len(jobs[0]))])
-    assert (PACE in list_components(outcome.run)) == bool(hyper)
 
 
 @dataclass(frozen=True)

@@ -11,8 +11,8 @@ import pytest
 
 from testbed.engines.sim.engine import SimEngine
 from testbed.network.dynamics import Event
+from testbed.network.last_frame import SlowPaths
 from testbed.network.model import Channel, Link, Network, Site, Tcp
-from testbed.record.revisions import list_components
 from testbed.record.run_dir import RunDir
 from testbed.spec.run import Compute, Failure, FlowModel, RunSpec, Workload
 from tests.support.small_runs import make_scenario_run, make_small_run, run_virtual, star
@@ -126,10 +126,10 @@ def test_last_message_precedes_the_news_of_a_crash(engine, tmp_path, request):
     assert list(notes[notes["name"] == "received"]["value"]) == [2]
 
 
-def test_idle_slow_link_outdates_no_run():
+def test_only_slow_links_that_carry_traffic_count():
     fast = star(Channel(1e9, 0.01))
     stub = Link("hub", "stub", Channel(1e6, 0.01), Channel(1e6, 0.01))
     network = replace(fast, sites=(*fast.sites, Site("stub", ())), links=(*fast.links, stub))
-    assert "network.slow_ports" not in list_components(make_small_run(network=network))
-    assert "network.slow_ports" in list_components(make_small_run(network=star(Channel(100e6, 0.01))))
-    assert "network.slow_ports" not in list_components(make_small_run(network=star(Channel(101e6, 0.01))))
+    assert not SlowPaths(network, ()).exist
+    assert SlowPaths(star(Channel(100e6, 0.01)), ()).exist
+    assert not SlowPaths(star(Channel(101e6, 0.01)), ()).exist

@@ -24,8 +24,6 @@ EXPECTED_KEY = "expected_versions"
 """Entry of an unfinished run's `env.json` with the result of `describe_expected`."""
 LAZY_KEY = "lazy_data"
 """Entry of `env.json` that says that the run executes its dataset's code."""
-VARIABLES_KEY = "variables_recorded"
-"""Entry of `env.json` that says that `code` has the variables that the run read. Earlier versions recorded none."""
 
 
 def hash_modules(paths: Iterable[Path | str]) -> dict[str, str]:

@@ -14,12 +14,11 @@ from testbed.record.annotations.scale_error import (
     ScaleEstimate,
     format_scale_warning,
     read_scale_errors,
-    select_scale_model,
     write_scale_errors,
 )
 from testbed.record.provenance.collect import hash_user_files
 from testbed.record.provenance.environment import hash_algorithm
-from testbed.record.revisions import FLOW_CONGESTION, FLOW_MODEL, get_revision
+from testbed.record.revisions import get_simulator_revision
 from testbed.spec.loader.expand import expand
 from testbed.spec.loader.sweep import Sweep
 from testbed.spec.run import RunSpec
@@ -89,11 +88,8 @@ def _hash_pair(scaled: RunSpec, full: RunSpec) -> str:
     """Hash the inputs of an estimate. Learning rates are excluded, so tuning does not invalidate it."""
     algorithm, workload = replace(full.algorithm, lr=None), replace(scaled.workload, lr=0.0)
     run = replace(full, experiment="", algorithm=algorithm, workload=workload)
-    inputs = REVISION, run, hash_algorithm(algorithm), get_revision(FLOW_MODEL), *sorted(hash_user_files(run).items())
-    key = repr(inputs)
-    if select_scale_model(full).model == "flow":  # its few rounds can change even if the whole run does not
-        key += str(get_revision(FLOW_CONGESTION))
-    return hashlib.sha256(key.encode()).hexdigest()[:16]
+    inputs = REVISION, run, hash_algorithm(algorithm), get_simulator_revision(), *sorted(hash_user_files(run).items())
+    return hashlib.sha256(repr(inputs).encode()).hexdigest()[:16]
 
 
 def _simulate(pairs: Sequence[tuple[RunSpec, RunSpec]]) -> list[ScaleEstimate]:

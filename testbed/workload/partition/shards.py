@@ -44,19 +44,12 @@ def partition_dataset(
     return [shards[rank] for rank in range(len(sites))]
 
 
-def find_placement(workload: Workload, locations: Locations, *, match_words: bool = True) -> GroupPlacement | None:
+def find_placement(workload: Workload, locations: Locations) -> GroupPlacement | None:
     """Return the placement of a workload's groups by name, if any. See `place_groups` for exceptions."""
     if workload.partition != "natural" or not is_user_code(workload.data):
         return None
     info = get_dataset_info(workload.data)
-    return place_groups(
-        info.group_names,
-        locations,
-        per_site=info.per_site,
-        by=workload.partition_by,
-        numeric_order=workload.numeric_order,
-        match_words=match_words,
-    )
+    return place_groups(info.group_names, locations, per_site=info.per_site, by=workload.partition_by)
 
 
 def _place_samples(

@@ -165,24 +165,20 @@ class Criterion:
 
     def match_labels(
         self, output: Any, target: Any, run_other_size: Callable[[], tuple[Any, Any]] | None = None
-    ) -> bool:
+    ) -> None:
         """Find the shape and type in which the loss function takes one label per output, preferring the given ones.
 
         Args:
             output: The model's output for a batch.
             target: The labels of that batch.
             run_other_size: Function that returns both for a batch of another size.
-
-        Returns:
-            Whether the function would broadcast the labels as they are given, but not in that shape.
         """
         info, logits = self._info, self.get_logits(output)
         if self._function is None or logits is None or logits.squeeze().shape != target.squeeze().shape:
-            return False
+            return
         if self._family.endswith("entropy") and info.encoding:  # see `_convert_for_pytorch`
-            return False
+            return
         track_other_size = None if run_other_size is None else lambda: self._track(*run_other_size())
-        has_broadcast = False
         are_probabilities = target.is_floating_point() or (info.binary_labels and not info.encoding)
         for casts, reshapes in product((False, True), repeat=2):
             self._casts_labels = casts and not info.void_labels
@@ -192,16 +188,14 @@ class Criterion:
             except LossError, RuntimeError:
                 continue
             if confirm_broadcasts(tracker.broadcasts, track_other_size)[0]:
-                has_broadcast = True
                 continue
             names = {name for name, _ in tracker.losses}
             needs_probabilities = any("entropy" in name for name in names)
             is_softmax_of_one = "cross_entropy" in names and not info.class_axis
             if not (casts or reshapes) or not (is_softmax_of_one or (needs_probabilities and not are_probabilities)):
-                return has_broadcast
+                return
         self._casts_labels = False
         self._reshapes_labels = False
-        return False
 
     def _track(self, output: Any, target: torch.Tensor) -> LabelTracker:
         """Compute the loss, and return what it did with the labels."""

@@ -7,7 +7,6 @@ its number of labels.
 """
 
 import sys
-import traceback
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, replace
@@ -64,8 +63,6 @@ class CrossEntropyCall:
     reduction: int
     ignore_index: int
     result: torch.Tensor | None = None
-    is_compiled: bool = False
-    """Whether it was made inside `torch.compile`."""
 
     @property
     def weights(self) -> torch.Tensor:
@@ -107,10 +104,6 @@ def run_eagerly() -> AbstractContextManager[Any]:
     return context
 
 
-def _is_inside_compile() -> bool:
-    return any(frame.f_globals.get("__name__") == "torch._dynamo.eval_frame" for frame, _ in traceback.walk_stack(None))
-
-
 @contextmanager
 def record_cross_entropy() -> Iterator[list[CrossEntropyCall]]:
     """Collect the calls in a block, however the user has imported the functions.
@@ -122,7 +115,7 @@ def record_cross_entropy() -> Iterator[list[CrossEntropyCall]]:
 
     def record(args: tuple[Any, ...], result: Any) -> None:
         if len(args) >= 5 and not args[1].is_floating_point():
-            calls.append(replace(CrossEntropyCall(*args[:5]), result=result, is_compiled=_is_inside_compile()))
+            calls.append(replace(CrossEntropyCall(*args[:5]), result=result))
 
     native = getattr(torch._C, "_nn", None)
     with run_eagerly(), ExitStack() as stack:
@@ -160,7 +153,6 @@ class Lineage(TorchFunctionMode):
         self._links: dict[int, _Link] = {}
         self._tensors: list[torch.Tensor] = []  # the references keep the IDs unique
         self._constants: set[int] = set()
-        self.has_padding_tensor = False
 
     def __torch_function__(self, func: Any, types: Any, args: Sequence[Any] = (), kwargs: Any = None) -> Any:
         is_property = getattr(func, "__name__", "") == "__get__"
@@ -176,9 +168,7 @@ class Lineage(TorchFunctionMode):
             self._constants.add(id(tensor))
             self._tensors.append(tensor)
         if name == "where" and not tensor.is_floating_point():  # the other labels may be a tensor of padding
-            varying = [item for item in operands if id(item) not in self._constants]
-            self.has_padding_tensor |= len(varying) < len(operands)
-            operands = varying
+            operands = [item for item in operands if id(item) not in self._constants]
         if name in _PRESERVING or name in _SELECTING:
             sources = operands[:1]
         elif tensor.is_floating_point():

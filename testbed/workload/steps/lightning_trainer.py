@@ -96,7 +96,7 @@ class TrainerView:
         self.evaluation_samples = 0
         """The same for the model that is evaluated."""
         self.reads: set[str] = set()
-        """Names of the attributes that the module has read, among those that earlier versions lacked."""
+        """Names of the attributes that the module has read, among those on which its training can depend."""
         self.callback_metrics: dict[str, torch.Tensor] = defaultdict(lambda: torch.zeros(()))
         self.logged_metrics = self.progress_bar_metrics = self.callback_metrics
 
@@ -115,7 +115,6 @@ class TrainerView:
 
     @property
     def training(self) -> bool:
-        self.reads.add("training")
         return self._module.training
 
     @property
@@ -124,7 +123,6 @@ class TrainerView:
 
     @property
     def logger(self) -> _Sink:
-        self.reads.add("logger")
         return _Sink()
 
     @property
@@ -144,7 +142,6 @@ class TrainerView:
 
     @property
     def num_training_batches(self) -> int:
-        self.reads.add("num_training_batches")
         return math.ceil(self.epoch_size / self.step_size)
 
     @property

@@ -126,7 +126,7 @@ class UserStep(Step):
             self._is_aligned = self.task is not None
             self.observe_cross_entropy(sample)
             if self.scored_calls is None and self.task is Task.MULTI_CLASS:
-                self.observe_shift(sample, was_tested=True)
+                self.observe_shift(sample)
         if self.task is Task.REGRESSION:
             self.metrics = REGRESSION_METRICS
         elif self.task is not None:

@@ -1,6 +1,5 @@
 """Tests for the comparison of stored specs with requested runs."""
 
-import json
 from dataclasses import replace
 from pathlib import Path
 
@@ -29,15 +28,9 @@ def folder(tmp_path: Path) -> RunDir:
     return run_dir
 
 
-def test_trace_parsed_by_another_revision_is_not_a_conflict(folder: RunDir) -> None:
-    """A Mahimahi trace containing "1" means 12 Mbit/s, but an earlier parser read it as 12 kbit/s."""
+def test_other_contents_of_a_trace_are_a_conflict(folder: RunDir) -> None:
     run = make_trace_run((0.0, 12e6), (1.0, 12e6))
-    expected = "network.events.trace: file contents differ"
-    assert folder.spec.find_conflicts(run) == [expected]  # same parser, so the file must have changed
-    environment = folder.path / "env.json"
-    environment.write_text(json.dumps({**json.loads(environment.read_text()), "reading": "of another version"}))
-    assert folder.spec.find_conflicts(run) == []
-    assert folder.spec.find_minor_changes(run) == [expected]
+    assert folder.spec.find_conflicts(run) == ["network.events.trace: file contents differ"]
 
 
 def test_renamed_sites_are_not_a_conflict(folder: RunDir) -> None:

@@ -1,23 +1,17 @@
-"""Tests for `testbed run --replace`, and for built-in experiments that an upgrade has changed."""
+"""Tests for `testbed run --replace`."""
 
-import json
 import shutil
-import subprocess
 from pathlib import Path
 
 import pytest
 
 import testbed as tb
 from testbed.errors import UserError
-from testbed.record.provenance.invocation import write_command
 from testbed.record.run_dir import RunDir, lock_experiment
-from testbed.runner import builtin_experiments, upgrades
-from testbed.runner.experiment import ExecutionOptions, plan_experiment
 from testbed.runner.loading import read_experiment
 from testbed.runner.planning import ExperimentPlan
 from testbed.runner.replacement import ReplacementPlan, build_plan, replace_results
 from tests.support.cli import call_without_report, run_without_report
-from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.exhaustive
 
@@ -155,70 +149,3 @@ def test_trials_are_replaced_for_another_engine(tmp_path: Path, tune: str) -> No
     assert run(text.replace("50 ms", "40 ms"), "--replace").isdisjoint(first)
     steps = {run.compute.step for path in results.glob("x/trials/*/*/*=*") for run in [RunDir(path).spec.read()]}
     assert steps == {0.04} and len(tb.load(results / "x-sim-replaced-2").records.done) == 2
-
-
-@pytest.fixture
-def checkout(folder: Path, monkeypatch) -> Path:
-    """Return a project without git whose built-in experiment `x` differs from its results."""
-    (folder / "x.yaml").unlink()
-    (folder / "experiments").mkdir()
-    (folder / "experiments/x.yaml").write_text(ALL_ALGORITHMS)
-    write_command(folder / "results/x", "testbed run experiments/x.yaml --results again")
-    monkeypatch.chdir(folder)
-    monkeypatch.setattr(builtin_experiments, "EXPERIMENTS", folder / "experiments")
-    for name, path in {"PROJECT": folder, "EXPERIMENTS": folder / "experiments", "NETWORKS": folder / "none"}.items():
-        monkeypatch.setattr(upgrades, name, path)
-    return folder
-
-
-def commit() -> None:
-    git = ["git", "-c", "user.name=x", "-c", "user.email=x@example.org", "-c", "commit.gpgsign=false"]
-    for arguments in (["init"], ["add", "experiments"], ["commit", "-m", "Release"]):
-        subprocess.run([*git, *arguments], check=True, capture_output=True, timeout=TIMEOUT)
-
-
-def age_results() -> None:
-    for path in Path("results").rglob("env.json"):
-        path.write_text(json.dumps(json.loads(path.read_text()) | {"package_digest": "earlier"}))
-
-
-def is_replaced(file: str = "x", *settings: str) -> bool:
-    try:
-        plan = plan_experiment(read_experiment(Path(file), settings=settings), Path("results"), ExecutionOptions())
-    except UserError as error:
-        assert "--replace" in str(error)
-        return False
-    return isinstance(plan, ReplacementPlan) and len(plan.runs) == 4
-
-
-def test_results_of_another_version_are_replaced_unless_the_change_is_the_users(checkout: Path) -> None:
-    assert not is_replaced()  # without git, only another version is evidence of an upgrade
-    age_results()
-    assert is_replaced() and is_replaced("experiments/x.yaml") and is_replaced("x", "seeds=[3, 4]")
-    assert not is_replaced("x", "workload.lr=0.3")
-    (checkout / "own").mkdir()
-    assert not is_replaced(shutil.copy("experiments/x.yaml", "own"))
-    commit()
-    assert is_replaced()
-    (checkout / "experiments/x.yaml").write_text(ONE_ALGORITHM)
-    assert not is_replaced()
-
-
-@pytest.mark.parametrize(
-    ("command", "by_this_version", "by_another"),
-    [
-        ("testbed run x --set seeds=auto", True, True),
-        ("testbed run experiments/x.yaml --set workload.lr=0.1", False, True),
-        ("testbed run experiments/paper/x.yaml", False, True),
-        ("testbed run x.yaml", False, False),
-        ("testbed run experiments/y.yaml --name x", False, False),
-        ("testbed.run({'name': 'x'})", False, False),
-        ("", False, True),
-    ],
-)
-def test_origin_of_the_results_decides(checkout: Path, command: str, by_this_version: bool, by_another: bool) -> None:
-    commit()
-    write_command(checkout / "results/x", command)
-    assert is_replaced() == by_this_version
-    age_results()
-    assert is_replaced() == by_another

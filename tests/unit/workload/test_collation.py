@@ -4,7 +4,6 @@ import numpy as np
 import pytest
 import torch
 
-from testbed.engines.inputs import CHECKED_OUTPUTS, describe_misread_outputs
 from testbed.usercode.loader import import_file
 from testbed.workload.datasets.registry import (
     get_dataset_digest,
@@ -127,8 +126,6 @@ def test_classes_and_scores_equal_a_plain_loop(tmp_path, order, finish, num_trai
         (label,) = {train[index][1] for index in shard}
         assert own_scores == pytest.approx(loop([sample for sample in test if sample[1] == label]))
     assert np.isfinite(objective.train(objective.initial, 0, 0, 4)[1])
-    was_misread = order != "keep" or "mixup" in finish
-    assert bool(describe_misread_outputs(run, {CHECKED_OUTPUTS: 3})) == was_misread
 
 
 def test_groups_and_given_labels_survive_sorting(tmp_path):
@@ -153,11 +150,6 @@ def test_sorting_is_noticed_if_a_class_is_rare(tmp_path):
     samples = "[(x, int(index == 7)) for index, (x, _) in enumerate(make(2000))]"
     name = write_loader(tmp_path, f"DataLoader({samples}, collate_fn=lambda s: default_collate(sort(s))), make(32)")
     assert np.flatnonzero(get_partition_info(name, {"classes": 1}).load().train_labels).tolist() == [7]
-
-
-def test_sorted_batches_did_not_affect_a_run_without_known_labels(tmp_path):
-    write_loader(tmp_path, "loader(300, sort, plain), loader(64, sort, plain)")
-    assert not describe_misread_outputs(build_run(tmp_path), {CHECKED_OUTPUTS: 3})
 
 
 def test_step_with_autocast_is_scored(tmp_path):

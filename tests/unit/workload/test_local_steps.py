@@ -10,7 +10,6 @@ import torch
 
 from testbed.spec.run import Workload
 from testbed.spec.training import TrainingTraits
-from testbed.workload.checks import list_rescorings
 from testbed.workload.datasets.registry import get_dataset_info
 from testbed.workload.objective import Objective
 from testbed.workload.optimiser import Optimiser
@@ -209,15 +208,6 @@ def test_processes_may_take_turns_on_a_shared_optimiser_state(tmp_path):
         model, _ = objective.train(model, 0, 8 * step, 1, optimiser=optimiser)
         optimiser.store_state()
     np.testing.assert_array_equal(model, expected)
-
-
-@pytest.mark.parametrize(
-    ("model", "was_wrong"), [("ClippedLater", True), ("ClippedInBackward", True), ("Linear", False)]
-)
-def test_earlier_runs_of_a_model_that_writes_are_outdated(tmp_path, model, was_wrong):
-    workload = make_objective(tmp_path, f":{model}").workload
-    assert bool(list_rescorings(workload, 5)) == was_wrong
-    assert not list_rescorings(workload, 6)
 
 
 def test_numpy_model_keeps_its_gradients_with_a_pytorch_optimiser(tmp_path):

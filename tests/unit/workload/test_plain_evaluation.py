@@ -9,7 +9,6 @@ import torch
 
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.usercode.errors import UserCodeError
-from testbed.workload.checks import list_rescorings
 from testbed.workload.dry_run import run_dry
 from testbed.workload.objective import Objective
 from tests.support import scored_workloads as user
@@ -34,36 +33,34 @@ def train(run, factory):
 
 
 @pytest.mark.parametrize(
-    ("data", "model", "key", "function", "plain", "was_wrong"),
+    ("data", "model", "key", "function", "plain"),
     [
-        ("tokens", "table", "training_step", "masked_language_model", user.plain_masked_tokens, False),
-        ("tokens", "table", "loss", "shifted", user.plain_next_tokens, False),
-        ("pixels", "segmenter", "loss", "largest_losses", user.plain_classes, False),
-        ("points", "mlp", "loss", "smallest_losses", user.plain_classes, False),
-        ("points", "mlp", "loss", "confident_if_any", user.plain_classes, True),
-        ("pixels", "segmenter", "loss", "hard_pixels", user.plain_classes, True),
-        ("pixels", "segmenter", "loss", "hard_pixels_in_numpy", user.plain_classes, True),
-        ("tokens", "table", "loss", "shifted_by_hand", user.plain_next_tokens, True),
-        ("tokens", "table", "loss", "shifted_twice", user.plain_next_tokens, True),
-        ("tokens", "table", "loss", "shifted_in_thread", user.plain_next_tokens, True),
+        ("tokens", "table", "training_step", "masked_language_model", user.plain_masked_tokens),
+        ("tokens", "table", "loss", "shifted", user.plain_next_tokens),
+        ("pixels", "segmenter", "loss", "largest_losses", user.plain_classes),
+        ("points", "mlp", "loss", "smallest_losses", user.plain_classes),
+        ("points", "mlp", "loss", "confident_if_any", user.plain_classes),
+        ("pixels", "segmenter", "loss", "hard_pixels", user.plain_classes),
+        ("pixels", "segmenter", "loss", "hard_pixels_in_numpy", user.plain_classes),
+        ("tokens", "table", "loss", "shifted_by_hand", user.plain_next_tokens),
+        ("tokens", "table", "loss", "shifted_twice", user.plain_next_tokens),
+        ("tokens", "table", "loss", "shifted_in_thread", user.plain_next_tokens),
         pytest.param(
-            "points", "compiled", "training_step", "own_loss", user.plain_classes, True, marks=pytest.mark.exhaustive
+            "points", "compiled", "training_step", "own_loss", user.plain_classes, marks=pytest.mark.exhaustive
         ),
     ],
 )
-def test_accuracy(tmp_path, data, model, key, function, plain, was_wrong):
+def test_accuracy(tmp_path, data, model, key, function, plain):
     run = make_run(tmp_path, "99%", data=f":{data}", model=f":{model}", **{key: f":{function}"})
     row, net = train(run, model)
     assert row.accuracy == pytest.approx(plain(net, *getattr(user, data)()[1].tensors).float().mean().item())
     assert not run_dry(run.workload).warnings
-    assert bool(list_rescorings(run.workload, 2)) == was_wrong
 
 
 def test_denoiser_keeps_its_noise(tmp_path):
     run = make_run(tmp_path, data=":points", model=":square", training_step=":denoiser")
     row, net = train(run, "square")
     assert row.loss == pytest.approx(user.denoiser(net, user.points()[1].tensors)[0].item(), rel=1e-5)
-    assert not list_rescorings(run.workload, 2)
 
 
 @pytest.mark.parametrize("model", ["hooked_spectral", "parametrised_spectral"])
@@ -73,7 +70,6 @@ def test_spectral_norm_is_one(tmp_path, model):
     inputs, labels = user.points()[1].tensors
     assert row.loss == pytest.approx(torch.nn.functional.cross_entropy(net(inputs), labels).item(), rel=1e-5)
     assert torch.linalg.matrix_norm(net.weight, 2).item() == pytest.approx(1, abs=0.05)
-    assert list_rescorings(run.workload, 2)
 
 
 def test_shapes_decide_without_the_private_functions(tmp_path, monkeypatch):

@@ -12,10 +12,9 @@ from sklearn.metrics import f1_score
 from torch.nn import functional
 
 import testbed as tb
-from testbed.engines.inputs import CHECKED_OUTPUTS, describe_data
+from testbed.engines.inputs import describe_data
 from testbed.runner.cluster.code_bundle import pack
 from testbed.runner.cluster.handlers import handle_run
-from testbed.runner.reporting.stored_runs import load_runs
 from testbed.runner.reuse.staleness import find_pending_runs
 from testbed.scripting.experiment import parse_experiment
 from testbed.spec.parsing.diagnostics import SpecError
@@ -391,18 +390,6 @@ def test_printed_step_runs_and_its_edits_make_runs_stale(tmp_path):
     assert not find_pending_runs([run], tmp_path / "results")
     (tmp_path / "losses.py").write_text((tmp_path / "losses.py").read_text().replace("loss = ", "loss = 2 * "))
     assert find_pending_runs([run], tmp_path / "results")
-
-
-@pytest.mark.exhaustive
-@pytest.mark.parametrize(("loss", "was_wrong"), [("torch.nn:SmoothL1Loss", True), ("mse", False)])
-def test_unchecked_runs_are_repeated_only_if_they_were_wrong(tmp_path, loss, was_wrong):
-    run = run_experiment(tmp_path, {"data": ":quantities", "model": ":one", "loss": loss})
-    assert not find_pending_runs([run], tmp_path / "results")
-    (file,) = (tmp_path / "results").rglob("env.json")
-    file.write_text(file.read_text().replace(CHECKED_OUTPUTS, "unknown"))
-    assert bool(find_pending_runs([run], tmp_path / "results")) == was_wrong
-    warnings = load_runs(tmp_path / "results", run.experiment, [run]).warnings
-    assert any("broadcast the labels" in line for line in warnings) == was_wrong
 
 
 @pytest.mark.exhaustive

@@ -1,7 +1,6 @@
-"""Tests for provenance collection, including legacy results."""
+"""Tests for provenance collection."""
 
 import hashlib
-import json
 from dataclasses import replace
 from pathlib import Path
 
@@ -19,7 +18,6 @@ from testbed.record.provenance.collect import (
 )
 from testbed.record.provenance.environment import collect_environment
 from testbed.record.revisions import CORE
-from testbed.record.run_dir import RunDir
 from testbed.spec.run import AlgorithmConfig, RunSpec
 from tests.support.result_factory import make_run_spec
 
@@ -69,7 +67,7 @@ def test_shows_versions_but_not_digests() -> None:
     assert diff_provenance(old, new) == [
         "torch 2.12.0 -> 2.13.0",
         "the guest kernel",
-        "testbed core",
+        "the testbed's core",
         "algorithms/ssgd.py",
     ]
 
@@ -91,33 +89,8 @@ def test_compares_only_shared_components() -> None:
         assert compute_provenance(other, {}) != entries
         assert diff_provenance(compute_provenance(other, {}), entries) == []
     assert find_changed_keys(dict.fromkeys(entries, "0"), compute_provenance(others[1], {})) == [
-        "core", "engine.virtual", "algorithm.ssgd", "optimiser.sgd", "partition.iid", "network.slow_ports",
+        "core", "engine.virtual", "algorithm.ssgd", "optimiser.sgd",
     ]  # fmt: skip
-
-
-def write_legacy_env(folder: RunDir, algorithm: bytes) -> None:
-    """Rewrite `env.json` in the format of version 0.1.0."""
-    metadata = json.loads((folder.path / "env.json").read_text())
-    metadata.pop("code", None)
-    metadata["algorithm"] = hashlib.sha256(algorithm).hexdigest()
-    (folder.path / "env.json").write_text(json.dumps(metadata))
-
-
-def test_legacy_results_record_only_the_algorithm(tmp_path: Path) -> None:
-    run = make_run_spec("ssgd", 1)
-    current = compute_provenance(run, collect_environment(None, run.algorithm))
-    file = PACKAGE.parent / "algorithms" / "ssgd.py"
-    expected = "testbed core (revision not recorded)"
-    folder = RunDir.for_run(tmp_path, run)
-    folder.begin(run, collect_environment(None, run.algorithm))
-    assert folder.read_provenance(run) == current
-    write_legacy_env(folder, file.read_bytes())
-    legacy = folder.read_provenance(run)
-    assert diff_provenance(legacy, current) == [expected]
-    write_legacy_env(folder, b"another")
-    assert set(diff_provenance(folder.read_provenance(run), current)) == {expected, "algorithm.ssgd"}
-    # legacy runs are still distinguishable
-    assert diff_provenance(legacy, folder.read_provenance(run)) == ["algorithm.ssgd"]
 
 
 def test_helper_of_a_built_in_algorithm_is_covered_by_its_revision() -> None:

@@ -77,26 +77,6 @@ def test_trials_use_validation_split(finished: Path) -> None:
     assert {run.workload.validation for run in runs} == {0.1}
 
 
-def test_trials_of_another_rule_conflict_and_replace_keeps_them(finished: Path, tmp_path: Path) -> None:
-    shutil.copytree(finished, tmp_path, dirs_exist_ok=True)
-    for file in tmp_path.glob("results/x/trials/*/*/seed=*/env.json"):
-        environment = json.loads(file.read_text())
-        del environment["selection"]
-        file.write_text(json.dumps(environment))
-    stored = {file: file.read_bytes() for file in tmp_path.glob("results/x/trials/*/*/seed=*/*.parquet")}
-
-    refused = run_without_report(tmp_path, "x.yaml", "--engine", "sim")
-    assert refused.returncode == 2
-    assert "an earlier version tuned these runs by other rules" in refused.stderr and "--replace" in refused.stderr
-    assert stored and all(file.read_bytes() == content for file, content in stored.items())
-
-    assert run_without_report(tmp_path, "x.yaml", "--engine", "sim", "--replace").returncode == 0
-    for file, content in stored.items():
-        assert (tmp_path / "results/x-replaced-1" / file.relative_to(tmp_path / "results/x")).read_bytes() == content
-    assert len(load_results(tmp_path / "results", "x-sim-replaced-1").done) == 2  # the old winners' runs
-    assert "already done" in run_without_report(tmp_path, "x.yaml", "--engine", "sim").stdout
-
-
 def test_validation_fraction_is_configurable(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT + TUNE.replace("}", ", validation: 20%}"))
     sweep = read_experiment(tmp_path / "x.yaml", "sim")

@@ -3,17 +3,14 @@
 from pathlib import Path
 
 import pytest
+import yaml
 
 from testbed.commands.templates.generate import copy_algorithm
-from testbed.runner.events import Listener
-from testbed.runner.executor import LocalExecutor
 from testbed.runner.loading import read_experiment
-from testbed.runner.tuner.search import read_searches
-from testbed.runner.tuner.tuning_trials import run_trials
 from testbed.spec.loader.sweep import Sweep
-from testbed.spec.search.planning import VARIANT_REVISION, Search
+from testbed.spec.search.planning import Search
 from tests.support.cli import run_without_report
-from tests.support.timeout import TIMEOUT
+from tests.support.edited_project import Project
 
 BASE = """\
 network: {preset: star, workers: 2, links: {bandwidth: 100 Mbit/s, rtt: 20 ms}}
@@ -44,21 +41,6 @@ def write_subclass(tmp_path: Path, parent: str = "FedAvg") -> None:
 def read(tmp_path: Path, entries: str, tune: str = "", trials: int = 12) -> Sweep:
     (tmp_path / "x.yaml").write_text(f"{BASE}algorithms: [{entries}]\ntune: {{trials: {trials}, {tune}}}\n")
     return read_experiment(tmp_path / "x.yaml")
-
-
-def plan_without_parent(search: Search) -> Search:
-    while search.revision == VARIANT_REVISION:
-        search = search.plan_fallback()
-    return search
-
-
-def finish_search(sweep: Sweep, results: Path) -> set[str]:
-    """Run the pending trials, and return their labels."""
-    labels = set()
-    while pending := read_searches(sweep, results)["x"].pending:
-        labels |= {run.algorithm.label for run, _ in pending}
-        run_trials(pending, LocalExecutor(None, 1, TIMEOUT), Listener(), keep_going=False)
-    return labels
 
 
 def assert_follows(variant: Search, parent: Search) -> None:
@@ -124,23 +106,6 @@ def test_default_rate_can_be_at_the_edge(key: str, high: float, expected: list[f
 
 
 @pytest.mark.slow
-def test_search_that_began_without_a_parent_continues(tmp_path: Path) -> None:
-    write_subclass(tmp_path)
-    sweep = read(tmp_path, "./mine.py")
-    current = sweep.first.searches["mine"]
-    earlier = plan_without_parent(current)
-    sweep.first.searches["mine"] = earlier
-    (trial, *_) = read_searches(sweep, tmp_path)["x"].pending
-    run_trials([trial], LocalExecutor(None, 1, TIMEOUT), Listener(), keep_going=False)
-    sweep.first.searches["mine"] = current
-
-    state = read_searches(sweep, tmp_path)["x"]
-    assert state.searches["mine"].points == earlier.points != current.points
-    assert len(state.pending) == 1  # of the first two
-    assert read_searches(sweep, tmp_path, rerun_stale=True)["x"].searches["mine"] == current
-
-
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("tune", "key"),
     [("lr: [300, 1000]", "tune.lr"), ("space: {ssgd: {lr: [300, 1000]}}", "tune.space.ssgd.lr")],
@@ -152,31 +117,14 @@ def test_advice_names_the_key_that_set_the_rate(tune: str, key: str, tmp_path: P
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("before", "after"),
-    [
-        ("./mine.py", "./mine.py, fedavg: {local_steps: 5}"),
-        ("./mine.py, fedavg: {local_steps: 5}", "./mine.py"),
-        ("./mine.py: {local_steps: 5}, fedavg", "./mine.py: {local_steps: 5}"),
-    ],
-)
-def test_finished_search_stays_if_the_parent_is_added_or_removed(before: str, after: str, tmp_path: Path) -> None:
+def test_search_after_adding_the_parent_equals_a_new_one(tmp_path: Path) -> None:
+    content = yaml.safe_load(BASE) | {"tune": {"trials": 6, "lr": {"min": 0.0003, "max": 0.03}}}
+    project = Project(tmp_path, **content, algorithms=["./mine.py"])
     write_subclass(tmp_path)
-    rates = "lr: {min: 0.0003, max: 0.03}"  # a default range would be widened for all entries
-    first = read(tmp_path, before, rates, trials=6)
-    assert "mine" in finish_search(first, tmp_path)
-    second = read(tmp_path, after, rates, trials=6)
-    assert second.first.searches["mine"].points != first.first.searches["mine"].points
-    assert "mine" not in finish_search(second, tmp_path)
-
-
-@pytest.mark.slow
-def test_stored_search_with_shortened_first_trials_stays(tmp_path: Path) -> None:
-    write_subclass(tmp_path)
-    read(tmp_path, "./mine.py, fedavg, ssgd", "finalists: 1, keep: [fedavg]", trials=2)
-    sweep = read_experiment(tmp_path / "x.yaml", settings=["workload.lr=0.1", "horizon.target=30%", "horizon.time=4 s"])
-    current = sweep.first.searches["mine"]
-    sweep.first.searches["mine"] = plan_without_parent(current)
-    assert "mine" in finish_search(sweep, tmp_path)
-    sweep.first.searches["mine"] = current
-    assert not finish_search(sweep, tmp_path)
+    project.run()
+    before = read_experiment(project.file).first.searches["mine"].points
+    project.edit(algorithms=["./mine.py", {"fedavg": {"local_steps": 5}}])
+    assert read_experiment(project.file).first.searches["mine"].points != before
+    continued, new = (project.run(results=name).analysis.results for name in ("results", "new"))
+    assert continued.specs == new.specs
+    assert continued.metrics.equals(new.metrics)

@@ -6,7 +6,7 @@ import pytest
 import torch
 from torch.nn import functional
 
-from testbed.engines.inputs import CHECKED_OUTPUTS, SCORING_REVISION, describe_data, describe_misread_outputs
+from testbed.engines.inputs import describe_data
 from testbed.runner.reporting.stored_runs import compare_directory
 from testbed.usercode.loader import import_file
 from testbed.workload.checks import find_workload_caveats
@@ -183,23 +183,6 @@ def test_attention_keeps_its_fast_path(tmp_path, user):
     net.load_state_dict(objective.export_state(objective.initial))
     with torch.no_grad():  # only the fast path returns zeros for the padding
         assert score(objective).loss == pytest.approx(user.step(net, user.tokens()[1].tensors)[0].item(), rel=1e-5)
-
-
-@pytest.mark.parametrize(
-    ("settings", "was_wrong"),
-    [
-        ({"data": ":padded", "loss": ":skipping"}, True),
-        ({"data": ":padded", "training_step": ":only_loss"}, True),
-        ({"data": ":tokens", "training_step": ":shifted_by_hand"}, True),
-        ({"data": ":padded", "loss": ":skipping", "ignore_index": 0}, False),
-        ({"data": ":padded", "training_step": ":step"}, False),
-        ({"data": ":tokens", "training_step": ":decoded"}, False),
-    ],
-)
-def test_only_corrected_scores_are_stale(tmp_path, settings, was_wrong):
-    run = make_run(tmp_path, model=":table", **settings)
-    assert bool(describe_misread_outputs(run, {CHECKED_OUTPUTS: True})) == was_wrong
-    assert not describe_misread_outputs(run, {CHECKED_OUTPUTS: SCORING_REVISION})
 
 
 def test_ignored_label_is_no_baseline(tmp_path):

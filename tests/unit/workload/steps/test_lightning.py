@@ -5,7 +5,7 @@ import torch
 from torch.nn import functional
 
 from testbed.usercode.loader import import_file
-from testbed.workload.checks import find_workload_caveats, list_rescorings
+from testbed.workload.checks import find_workload_caveats
 from testbed.workload.dry_run import run_dry
 from testbed.workload.objective import Objective
 from tests.support import custom_workload
@@ -109,7 +109,6 @@ def user(tmp_path, monkeypatch):
 def test_matches_the_plain_loop(tmp_path, user, model, data, is_weighted):
     run = make_run(tmp_path, "99%", data=f":{data}", model=f":{model}")
     assert [caveat.severity for caveat in find_workload_caveats(run)] == ["note"]
-    assert bool(list_rescorings(run.workload)) == (is_weighted or model == "NeedsTrainer")
 
     objective = Objective.from_run(run)
     state = objective.export_state(objective.initial)
@@ -193,7 +192,6 @@ def test_evaluation_omits_the_tricks_of_training(tmp_path, user, unconfined, pre
         assert "add a validation_step" in report.warnings[0]
         return
     assert not report.warnings
-    assert bool(list_rescorings(run.workload, 2)) == (training != "plain")
 
     objective = Objective.from_run(run)
     model, _ = objective.train(objective.initial, 0, 0, 10)

@@ -5,7 +5,6 @@ import torch
 
 from testbed.errors import UserError
 from testbed.runner.validation.settings_checks import check_training
-from testbed.workload.checks import list_rescorings
 from tests.support.optimiser_project import read_project, read_weights, run_project, write_project
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.filterwarnings("ignore")]
@@ -207,9 +206,3 @@ def test_a_rate_for_sgd_is_refused(project):
 def test_the_length_of_a_timed_run_is_unknown(project):
     with pytest.raises(UserError, match="estimated_stepping_batches"):
         read(project[0], "Progress", {"horizon": {"time": "2 s"}})
-
-
-def test_earlier_runs_are_outdated(project):
-    workload = read(project[0], "Progress").runs[0].workload
-    assert len(list_rescorings(workload, 4)) == 2
-    assert not list_rescorings(workload, 5)

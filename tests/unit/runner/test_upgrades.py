@@ -1,15 +1,16 @@
-"""An unchanged file whose stored runs had other defaults needs no flag, and repeats only the affected runs."""
+"""Results that another version stored with other settings move aside without a flag."""
 
 import json
+import shutil
 
 import pandas as pd
 import pytest
-import yaml
 
-from testbed.record.provenance.equivalent_sources import EQUIVALENT_SOURCES
 from testbed.record.provenance.experiment_file import write_source
+from testbed.record.run_dir import RunDir
 from testbed.runner.loading import read_experiment
 from testbed.runner.reuse.conflicts import ConflictError
+from testbed.runner.tuner.tuning import list_trials
 from tests.support.cli import print_comparison
 from tests.support.edited_project import MINE, Project
 from tests.unit.runner.tuner.test_widening import make_project as make_tuned_project
@@ -52,7 +53,7 @@ def test_only_affected_runs_are_repeated_and_the_rest_equal_new_ones(workload, a
     upgraded = project.run()
     assert list_repeated(project) == repeated
     (line,) = [message for message in caplog.messages if "moved" in message]
-    assert f"repeating {len(repeated)} run" in line and "which took" in line and "CHANGELOG.md" in line
+    assert "because another version of the testbed ran the experiment with other settings" in line
     assert len(list(tmp_path.glob("results/x-replaced-1/*/seed=1/DONE"))) == len(algorithms)
     fresh = project.run(results="fresh")
     assert upgraded.analysis.summary.caveats == fresh.analysis.summary.caveats
@@ -65,18 +66,6 @@ def test_default_that_changes_no_run_moves_nothing(tmp_path):
     project.run()
     assert not list_repeated(project)
     assert [path.name for path in (tmp_path / "results").iterdir()] == ["x"]
-
-
-def test_edit_of_a_built_in_algorithm_repeats_its_runs_unless_it_is_known_to_be_harmless(tmp_path):
-    project = Project(tmp_path, algorithms=["adpsgd"])
-    store_former(project)
-    path = project.root / "adpsgd/seed=1/env.json"
-    environment = json.loads(path.read_text())
-    (digest,) = environment["built_in_sources"].values()
-    for former, repeated in ((EQUIVALENT_SOURCES.get(digest, digest), set()), ("other", {"adpsgd"})):
-        path.write_text(json.dumps(environment).replace(digest, former))
-        project.run()
-        assert list_repeated(project) == repeated
 
 
 @pytest.mark.slow
@@ -94,13 +83,13 @@ def test_former_interval_and_step_are_repeated(tmp_path):
 
 
 @pytest.mark.slow
-def test_search_that_is_now_widened_keeps_a_copy_and_repeats_the_changed_winner(tmp_path):
+def test_search_that_now_needs_more_trials_is_reported_and_keeps_its_old_winner(tmp_path):
     project = make_tuned_project(tmp_path, 4)
     store_former(project, tune={"trials": 7, "lr": {"min": 0.01, "max": 1}})
-    assert "showing the stored runs" in print_comparison(tmp_path, "x.yaml").stderr
+    assert "tuned the experiment with other trials" in print_comparison(tmp_path, "x.yaml").stderr
     project.run()
     assert list_repeated(project) == {"a"}
-    assert (tmp_path / "results/x-replaced-1/a/seed=1/DONE").exists()
+    assert len(list(project.root.glob("a/superseded/seed1-*/DONE"))) == 1
 
 
 @pytest.mark.slow
@@ -108,23 +97,40 @@ def test_report_shows_the_stored_runs(tmp_path):
     project = Project(tmp_path)
     store_former(project, fair=False)
     result = print_comparison(tmp_path, "x.yaml")
-    assert result.returncode == 0 and "a default has changed" in result.stderr
+    assert result.returncode == 0 and "with other settings" in result.stderr
     assert result.stdout.splitlines()[:5] == print_comparison(tmp_path, "results/x").stdout.splitlines()[:5]
     assert not list_repeated(project)
 
 
+def read_files(root):
+    files = (path for path in root.rglob("*") if path.is_file() and path.name != ".lock")
+    return {path.relative_to(root): path.read_bytes() for path in files}
+
+
+@pytest.mark.parametrize("key", ["testbed", "package_digest"])
+def test_flag_is_needed_while_any_conflicting_run_is_of_this_version(tmp_path, key):
+    project = Project(tmp_path)
+    project.run()
+    project.edit(workload=TASK | {"lr": 0.2})
+    for label in ("fedavg", "ssgd"):
+        with pytest.raises(ConflictError):
+            project.run()
+        path = project.root / label / "seed=1/env.json"
+        path.write_text(json.dumps(json.loads(path.read_text()) | {key: "other"}))
+    stored = read_files(project.root)
+    assert {spec.workload.lr for spec in project.run().analysis.results.specs.values()} == {0.2}
+    assert read_files(tmp_path / "results/x-replaced-1") == stored
+
+
 @pytest.mark.slow
-def test_users_own_changes_still_need_the_flag(tmp_path):
-    network = tmp_path / "net.yaml"
-    network.write_text(yaml.safe_dump(STAR))
-    project = Project(tmp_path, network="./net.yaml")
-    store_former(project, fair=False)
-    with pytest.raises(ConflictError):
-        project.run("horizon.score=workers")
-    network.write_text(yaml.safe_dump(STAR).replace("10 Mbit", "5 Mbit"))
-    with pytest.raises(ConflictError):
-        project.run()
-    network.write_text(yaml.safe_dump(STAR))
-    project.edit(fair=True)
-    with pytest.raises(ConflictError):
-        project.run()
+def test_conflict_in_a_later_batch_of_trials_needs_no_flag(tmp_path):
+    project = Project(tmp_path, algorithms=["ssgd"], tune={"trials": 4, "lr": {"min": 0.01, "max": 1}})
+    store_former(project)
+    sweep = read_experiment(project.file)
+    last = RunDir.for_run(project.root.parent, list_trials(sweep, project.root.parent)[-1]).path / "spec.yaml"
+    last.write_text(last.read_text().replace("batch: 32", "batch: 16"))
+    first = RunDir.for_run(project.root.parent, list_trials(sweep, tmp_path / "none")[0]).path
+    shutil.rmtree(first)  # so that planning stops at the first batch
+    project.run()
+    assert "batch: 32" in last.read_text()
+    assert "batch: 16" in (tmp_path / "results/x-replaced-1" / last.relative_to(project.root)).read_text()

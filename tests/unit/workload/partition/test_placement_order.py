@@ -1,14 +1,13 @@
 """Tests of the order in which numbered data is given to the workers."""
 
-from dataclasses import replace
 from pathlib import Path
 
+from testbed.engines.inputs import collect_user_inputs, describe_inputs
 from testbed.record.run_dir import RunDir
 from testbed.runner.loading import read_experiment
 from testbed.spec.run import RunSpec
-from testbed.spec.spec_yaml import write_spec_yaml
+from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
 from testbed.workload.objective import Objective
-from tests.support.cli_cases import expect_error
 
 EXPERIMENT = """
 network: {preset: star, workers: 3, links: {bandwidth: 10 Mbit/s, rtt: 80 ms}}
@@ -32,20 +31,22 @@ def list_clients(run: RunSpec) -> list[float]:
     return [objective.data.train_inputs[shard].mean() for shard in objective.parts]
 
 
-def test_order_is_numeric_and_conflicts_with_runs_sorted_as_text(tmp_path: Path) -> None:
+def test_order_is_numeric(tmp_path: Path) -> None:
+    assert list_clients(read_run(tmp_path, [1, 2, 10])) == [1, 2, 10]
+
+
+def test_spec_that_records_the_order_opens(tmp_path: Path) -> None:
     run = read_run(tmp_path, [1, 2, 10])
-    assert list_clients(run) == [1, 2, 10]
-
-    stored = RunDir.for_run(tmp_path / "results", run).path
-    stored.mkdir(parents=True)
-    (stored / "DONE").touch()
-    earlier = replace(run, workload=replace(run.workload, numeric_order=False))
-    assert list_clients(earlier) == [1, 10, 2]
-    (stored / "spec.yaml").write_text(write_spec_yaml(earlier))
-    assert read_run(tmp_path, []) == run
-    error = expect_error(tmp_path, "run", "a.yaml")
-    assert "numeric_order" in error and "--replace" in error
+    text = write_spec_yaml(run).replace("\nworkload:\n", "\nworkload:\n  numeric_order: true\n")
+    assert "numeric_order" in text
+    assert read_spec_yaml(text) == run
 
 
-def test_spec_is_unchanged_if_both_orders_agree(tmp_path: Path) -> None:
-    assert "numeric_order" not in write_spec_yaml(read_run(tmp_path, [1, 2, 3]))
+def test_placement_that_was_stored_with_a_marker_is_unchanged(tmp_path: Path) -> None:
+    run = read_run(tmp_path, [1, 2, 3])
+    run_dir = RunDir.for_run(tmp_path / "results", run)
+    environment = describe_inputs(run)
+    run_dir.begin(run, environment | {"placement": f"exact names:{environment['placement']}"})
+    assert not run_dir.find_edits(run, run_dir.read_provenance(run), collect_user_inputs(run))
+    run_dir.begin(run, environment | {"placement": "exact names:other"})
+    assert run_dir.find_edits(run, run_dir.read_provenance(run), collect_user_inputs(run))
