@@ -11,14 +11,14 @@ from matplotlib.figure import Figure
 from docs.generators.break_even_page import plot_break_even
 from docs.generators.cifar import CifarStudy
 from docs.generators.cifar_page import plot_cifar, plot_equal_time
+from docs.generators.claims_figure import plot_claim
 from docs.generators.held_models import plot_held_models
 from docs.generators.link_speed_tables import group_by_path
+from docs.generators.published import read_publication
 from docs.generators.published_tables import find_claim, get_columns
 from testbed.analysis.figures.drawing.paper_layout import PAGE_WIDTH
 from testbed.analysis.figures.sweeps.link_speed import draw_panels
 from testbed.record import load_results
-from testbed.tools.studies.claims_figure import plot_claim
-from testbed.tools.studies.published import read_publication
 
 DOCS = Path(__file__).resolve().parent
 SUMMARIES = DOCS.parent / "results" / "published"

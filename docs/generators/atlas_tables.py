@@ -2,11 +2,12 @@
 
 from collections.abc import Callable, Mapping
 
+from docs.generators.published import Publication
+from docs.generators.time_table import format_time_table
 from testbed.analysis.measures.summary import Verdict
 from testbed.analysis.text.formatting import capitalise, format_markdown_table
 from testbed.analysis.text.outcomes import format_time_to_target
-from testbed.tools.studies.pages.rankings import format_profile_table, format_time_table
-from testbed.tools.studies.published import Publication
+from testbed.tools.studies.pages.rankings import format_profile_table
 
 
 def format_leaders(publication: Publication) -> str:

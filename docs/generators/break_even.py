@@ -6,13 +6,13 @@ from dataclasses import dataclass, replace
 from functools import cache
 from typing import NamedTuple
 
+from docs.generators.published import Publication
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, compute_estimate
 from testbed.analysis.measures.inference.significance import compute_speedup, is_significantly_faster
 from testbed.analysis.measures.inference.speedup import Speedup
 from testbed.analysis.sweep import SweepSummary
 from testbed.paths import PROJECT
 from testbed.runner.loading import read_experiment
-from testbed.tools.studies.published import Publication
 from testbed.workload.layout import get_model_bytes
 
 TARGETS = (0.85, 0.86, 0.87)

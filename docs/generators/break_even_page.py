@@ -20,13 +20,13 @@ from docs.generators.break_even import (
     list_single_workers,
     summarise_times,
 )
+from docs.generators.published import Publication
 from testbed.analysis.figures.drawing import paper_layout as paper
 from testbed.analysis.figures.drawing.styles import BLACK, GREY, Style, assign_styles
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
 from testbed.analysis.text.formatting import format_markdown_table
 from testbed.analysis.text.outcomes import format_outcome, format_short_speedup, format_speedup, format_time_to_target
 from testbed.listing import join_names
-from testbed.tools.studies.published import Publication
 
 MIN_HEADLINE_SPEEDUP = 1.5
 """Speedup over the single worker below which the headline claims no gain."""

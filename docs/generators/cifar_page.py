@@ -8,11 +8,12 @@ from matplotlib.figure import Figure
 from matplotlib.ticker import PercentFormatter
 
 from docs.generators.cifar import ONE_WORKER, CifarStudy
+from docs.generators.published import Publication
+from docs.generators.versions import format_versions
 from testbed.analysis.figures.drawing import paper_layout as paper
 from testbed.analysis.figures.drawing.styles import BLACK, GREY, assign_styles
 from testbed.analysis.text.formatting import format_markdown_table
 from testbed.listing import join_names
-from testbed.tools.studies.published import Publication
 
 RIVALS = ("nbsync", "netmax", "fedavg", "adpsgd", "ssgd")
 PLAIN_LOOP = "Plain PyTorch loop"
@@ -148,11 +149,9 @@ def _format_times(times: list[float], end: float) -> str:
 
 
 def _format_caption(study: CifarStudy, command: str = "python benchmarks/cifar.py") -> str:
-    versions = sorted({run.version for run in study.runs})
-    noun = "versions" if len(versions) > 1 else "version"
     minutes = [run.wall_seconds / 60 for run in study.runs]
     return (
-        f"`{command}` with {noun} {' and '.join(versions)}. The {len(minutes)} runs took "
+        f"`{command}` with {format_versions(study.versions)}. The {len(minutes)} runs took "
         f"{min(minutes):.0f} to {max(minutes):.0f} minutes each, and {sum(minutes) / 60:.1f} hours in all."
     )
 

@@ -1,10 +1,10 @@
 """The sentences about the default experiment, and about one worker that has all of its data."""
 
+from docs.generators.published import Publication
 from testbed.analysis.measures.inference.significance import compute_speedup
 from testbed.analysis.text.formatting import format_markdown_table
 from testbed.analysis.text.outcomes import format_outcome, format_speedup, format_time_to_target
 from testbed.listing import join_names
-from testbed.tools.studies.published import Publication
 
 LATEST = "centralised"
 AVERAGED = "averaged"

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Sequence
 
 from docs.generators.learning import LearningResults
 from docs.generators.link_speed_tables import LONG_PATH
+from docs.generators.published import Publication
 from docs.generators.published_tables import find_claim
 from docs.generators.real_networks import Predictions, format_median
 from testbed.analysis.measures.inference.significance import compute_speedup
@@ -11,7 +12,6 @@ from testbed.analysis.measures.inference.speedup import Speedup
 from testbed.analysis.measures.summary import Summary
 from testbed.spec.engines import ENGINES
 from testbed.tools.studies.pages.claim_grid import PARTLY, evaluate_grid
-from testbed.tools.studies.published import Publication
 
 FAST_LINK = 5e9
 """Bandwidth, in bit/s, at which compute utilisation is quoted."""

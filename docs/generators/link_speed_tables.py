@@ -2,10 +2,10 @@
 
 from collections.abc import Callable, Iterable, Sequence
 
+from docs.generators.published import Publication
 from testbed.analysis.measures.cost.link_speed import BandwidthCurve, BandwidthPoint
 from testbed.analysis.text.formatting import format_markdown_table
 from testbed.analysis.text.link_speed import FORMULA, build_bandwidth_rows, format_bandwidth
-from testbed.tools.studies.published import Publication
 
 LONG_PATH, LOSSY_PATH = "100 ms", "100 ms, 0.1% loss"
 """Names of the paths on which mitigations are compared."""

@@ -6,6 +6,9 @@ from functools import partial
 from pathlib import Path
 from textwrap import fill
 
+from docs.generators.published import Publication
+from docs.generators.time_table import format_time_table
+from docs.generators.versions import format_versions
 from testbed.analysis.measures.inference.significance import compute_speedup
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import format_megabytes
@@ -25,8 +28,6 @@ from testbed.tools.studies.claim_schema import Claim, read_claims
 from testbed.tools.studies.gallery import read_description
 from testbed.tools.studies.pages.claim_grid import format_grid
 from testbed.tools.studies.pages.gallery import WIDTH
-from testbed.tools.studies.pages.rankings import format_time_table
-from testbed.tools.studies.published import Publication
 
 PLAIN_NAMES = {
     "fedavg-published": "FedAvg, paper's settings",
@@ -78,13 +79,13 @@ def _get_confirmations(publications: tuple[Publication, ...]) -> dict[str, Summa
 
 
 def format_caption(*publications: Publication) -> str:
-    """Format the command and the number of runs of each summary."""
+    """Format the command, the number of runs and the version of each summary."""
     parts = [f"`{item.command}`: {_describe_runs(item)}." for item in publications]
     return _wrap(f"*{' '.join(parts)}*")
 
 
 def format_commands(*publications: Publication) -> str:
-    """Format the command and the number of runs of each summary as a code block."""
+    """Format the command, the number of runs and the version of each summary as a code block."""
     entries = [f"# {_describe_runs(item).replace('`', '')}\n{item.command}" for item in publications]
     return "\n".join(["<!-- not run: takes hours -->", "```sh", *entries, "```"])
 
@@ -93,7 +94,7 @@ def _describe_runs(publication: Publication) -> str:
     text = f"{format_count(publication.num_runs, 'run')} on `{publication.engine}`"
     if publication.num_trials:
         text += f" after {format_count(publication.num_trials, 'trial')}"
-    return text
+    return f"{text}, with {format_versions(publication.versions)}"
 
 
 def format_headline(publication: Publication) -> str:

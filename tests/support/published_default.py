@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
+from docs.generators.published import read_publication
+from docs.generators.trajectories import describe_software, hash_trajectories
 from testbed.analysis.comparison import summarise
 from testbed.paths import PROJECT
 from testbed.record import load
 from testbed.record.run_dir import RunDir
-from testbed.tools.studies.published import read_publication
-from testbed.tools.studies.trajectories import describe_software, hash_trajectories
 
 SUMMARY = "results/published/default.json"
 REPUBLISH = """If the change is intended, add a revision (docs/revisions.md) and republish:

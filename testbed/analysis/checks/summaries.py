@@ -1,4 +1,4 @@
-"""Caveats derived from summaries rather than runs: those of a whole sweep, and those of older stored summaries."""
+"""The caveats of a whole sweep, which are derived from the summaries of its configurations."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -14,7 +14,6 @@ from testbed.analysis.checks.control import (
 )
 from testbed.analysis.checks.runs import describe_degraded
 from testbed.analysis.measures.summary import Summary
-from testbed.analysis.text.failures import describe_incidents
 from testbed.listing import format_count
 from testbed.record.annotations.scale_error import find_scale_caveats
 from testbed.record.caveat import Caveat, is_repeated, select_caveats, sort_caveats
@@ -123,29 +122,3 @@ def _merge_controls(configs: Sequence[tuple[Mapping[str, str], Summary]], goal: 
         if found[0] and len(set(found)) == 1:
             text += f", where {found[0]}"
         yield Caveat("control", "warning", text, action=action)
-
-
-def restore_caveats(summary: Summary) -> Summary:
-    """Add the caveats to a summary that was stored with separate fields for its warnings."""
-    if summary.caveats:
-        return summary
-    caveats = []
-    if summary.sim_caveat:
-        caveats.append(Caveat("simulation", "warning", f"Simulated times. {summary.sim_caveat}"))
-    if summary.delivery_warning:
-        caveats.append(Caveat("delivery", "error", summary.delivery_warning))
-    for run in summary.excluded:
-        caveats.append(Caveat("excluded", "error", f"Not counted: {run}"))
-    caveats += describe_degraded(summary.degraded, _list_degraded_labels(summary))
-    caveats += describe_incidents(summary.incidents)
-    caveats += find_scale_caveats(summary.scale_errors)
-    caveats += describe_control(summary.algorithms, summary.goal)
-    texts = {
-        "version": summary.version_warnings,
-        "payload": summary.payload_warnings,
-        "program": summary.program_warnings,
-    }
-    for kind, lines in texts.items():
-        for line in lines:
-            caveats.append(Caveat(kind, "warning", line))
-    return replace(summary, caveats=sort_caveats(caveats))

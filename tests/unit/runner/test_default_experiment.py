@@ -11,6 +11,7 @@ import yaml
 from matplotlib.figure import Figure
 from matplotlib.text import Text
 
+from docs.generators.published import read_publication
 from testbed.analysis.algorithm_names import PUBLISHED_NAMES, format_algorithm
 from testbed.analysis.comparison import summarise
 from testbed.node.algorithm_loader import make_algorithm
@@ -20,7 +21,6 @@ from testbed.runner.loading import read_experiment
 from testbed.setup import preview
 from testbed.spec.loader.ineffective_settings import check_containers
 from testbed.spec.search.planning import apply_point
-from testbed.tools.studies.published import read_publication
 from tests.support.cli import run_without_report
 from tests.support.loading import read_single
 

@@ -4,8 +4,8 @@ import shlex
 
 import pytest
 
+from docs.generators.published import publish
 from testbed.record.caveat import format_partial_note
-from testbed.tools.studies.published import publish
 from tests.support.cli import run_cli
 from tests.support.edited_project import Project
 from tests.support.web_server import read_loaded, serve_results

@@ -7,6 +7,7 @@ import pandas as pd
 import pytest
 from matplotlib.figure import Figure
 
+from docs.generators.claims_figure import plot_claim
 from testbed.analysis.comparison import Comparison, summarise_sweep
 from testbed.analysis.figures.comparison import plot_time_to_accuracy
 from testbed.analysis.figures.drawing.layout import finalise_layout
@@ -26,7 +27,6 @@ from testbed.spec.metric import ACCURACY
 from testbed.terminal.comparison_table import build_comparison_table
 from testbed.terminal.console import render_plain
 from testbed.tools.studies.claim_schema import Claim
-from testbed.tools.studies.claims_figure import plot_claim
 from tests.support.result_factory import FakeRun
 
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from testbed.analysis.comparison import format_delivery_warning, summarise
+from testbed.analysis.comparison import summarise
 from testbed.analysis.measures.activity import drop_control_messages
 from testbed.analysis.text.headline import format_headline
 from testbed.network.scaling import scale_network
@@ -20,6 +20,10 @@ MODEL = 44_700_000
 CURVE = [(0.0, "ps", 0, 0, 2.3, 0.1)]
 LATER = [*CURVE, (60.0, "ps", 1, 32, 2.0, 0.2)]
 WAITING = [("w0", "recv", "ps", 0.0, 120.0, 0)]
+
+
+def format_delivery_warning(results) -> str:
+    return "".join(str(item) for item in summarise(results).caveats if item.kind in ("delivery", "snapshot"))
 
 
 def make_spec(payload: int | None = MODEL, scale: float = 1.0) -> RunSpec:

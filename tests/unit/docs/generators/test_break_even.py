@@ -20,10 +20,10 @@ from docs.generators.break_even import (
     select_target,
     summarise_times,
 )
+from docs.generators.published import Selection, read_publication
 from testbed.paths import PROJECT
 from testbed.runner.loading import read_experiment
 from testbed.spec.parsing.yaml_loader import read_yaml
-from testbed.tools.studies.published import Selection, read_publication
 
 SUMMARIES = PROJECT / "results/published"
 SWEEP, ALONE, EMULATED = (read_publication(SUMMARIES / f"break-even{end}.json") for end in ("", "-alone", "-virtual"))

@@ -17,9 +17,9 @@ from docs.generators.cifar_page import (
     plot_cifar,
     plot_equal_time,
 )
+from docs.generators.published import read_publication
 from testbed.errors import UserError
 from testbed.paths import EXPERIMENTS, PROJECT, list_custom_templates
-from testbed.tools.studies.published import read_publication
 
 RUN = CifarRun("mine", 1, "0.2.7", 1800, [300, 100], 0.7, 4 * 10**9, [0, 100, 1500], [0, 8, 24], [0.1, 0.7, 0.76])
 RUNS = [

@@ -4,9 +4,9 @@ from dataclasses import replace
 from statistics import median
 
 from docs.generators.default_page import AVERAGED, LATEST, format_one_worker, format_one_worker_table
+from docs.generators.published import read_publication
 from testbed.paths import PROJECT
 from testbed.spec.parsing.yaml_loader import read_yaml
-from testbed.tools.studies.published import read_publication
 
 DEFAULT = read_publication(PROJECT / "results/published/default.json")
 ALONE = read_publication(PROJECT / "results/published/default-centralised.json")

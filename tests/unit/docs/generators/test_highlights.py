@@ -12,6 +12,7 @@ from docs.generators.highlights import (
     format_speedup_range,
 )
 from docs.generators.learning import LearningCurve, LearningResults, format_frameworks, format_mnist
+from docs.generators.published import read_publication
 from docs.generators.real_networks import (
     MeasurementSet,
     Predictions,
@@ -20,7 +21,6 @@ from docs.generators.real_networks import (
     format_sensitive_predictions,
 )
 from testbed.analysis.measures.inference.speedup import Speedup
-from testbed.tools.studies.published import read_publication
 from tests.support.orphans import ROOT
 
 SETS = [

@@ -1,9 +1,9 @@
 """Tests for the tables of the page on bandwidth requirements."""
 
 from docs.generators.link_speed_tables import format_utilisation
+from docs.generators.published import Publication
 from testbed.analysis.measures.cost.link_speed import BandwidthCurve, BandwidthPoint, RoundStats
 from testbed.analysis.sweep import SweepSummary
-from testbed.tools.studies.published import Publication
 
 
 def make_curve(blocked, rates=(1e9,), **axis_values):
@@ -13,7 +13,7 @@ def make_curve(blocked, rates=(1e9,), **axis_values):
 
 
 def publish(*curves):
-    return Publication("x.yaml", "virtual", 1, 0, "", {}, SweepSummary("x", (), bandwidth_curves=curves))
+    return Publication("x.yaml", "virtual", 1, 0, (), {}, {}, SweepSummary("x", (), bandwidth_curves=curves))
 
 
 def test_settings_are_side_by_side() -> None:

@@ -1,6 +1,6 @@
 """Tests for the digests of runs."""
 
-from testbed.tools.studies.trajectories import hash_trajectories
+from docs.generators.trajectories import hash_trajectories
 from tests.support.result_factory import FakeRun, make_run_spec
 
 

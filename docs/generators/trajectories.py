@@ -19,14 +19,19 @@ COLUMNS = {
 """The columns that describe a trajectory. Their values are hashed, because a file also depends on Arrow's version."""
 
 
+def name_run(run: RunSpec) -> str:
+    """Return a name such as "netmax/seed=1"."""
+    return f"{run.algorithm.label}/seed={run.seed}"
+
+
 def hash_trajectories(runs: Iterable[RunSpec], results: Path) -> dict[str, dict[str, str]]:
-    """Return the digest of each table of each finished run, under a name such as "netmax/seed=1"."""
+    """Return the digest of each table of each finished run, by its name."""
     digests = {}
     for run in runs:
         run_dir = RunDir.for_run(results, run)
         if run_dir.done:
             tables = [table for table in COLUMNS if run_dir.table_path(table).exists()]
-            digests[f"{run.algorithm.label}/seed={run.seed}"] = {table: _hash_table(run_dir, table) for table in tables}
+            digests[name_run(run)] = {table: _hash_table(run_dir, table) for table in tables}
     return digests
 
 
