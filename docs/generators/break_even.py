@@ -13,6 +13,7 @@ from testbed.analysis.measures.inference.speedup import Speedup
 from testbed.analysis.sweep import SweepSummary
 from testbed.paths import PROJECT
 from testbed.runner.loading import read_experiment
+from testbed.spec.loader.sweep import Sweep
 from testbed.workload.layout import get_model_bytes
 
 TARGETS = (0.85, 0.86, 0.87)
@@ -114,9 +115,15 @@ def list_points(sweep: Publication, single: AlgorithmSummary, target: float) -> 
 
 
 @cache
+def read_study(file: str) -> Sweep:
+    """Read an experiment file once, because planning its searches takes seconds."""
+    return read_experiment(PROJECT / file)
+
+
+@cache
 def _read_design(file: str) -> tuple[list[str], dict[str, float]]:
     """Return the labels of a sweep's entries, and the ratio of each of its bandwidths."""
-    sweep = read_experiment(PROJECT / file)
+    sweep = read_study(file)
     runs = {run.experiment: run for run in sweep.runs}
     ratios = {}
     for config in sweep.configs:

@@ -17,12 +17,13 @@ from docs.generators.break_even import (
     find_break_even,
     list_points,
     list_single_workers,
+    read_study,
     select_target,
     summarise_times,
 )
 from docs.generators.published import Selection, read_publication
+from docs.generators.replay import choose_headline
 from testbed.paths import PROJECT
-from testbed.runner.loading import read_experiment
 from testbed.spec.parsing.yaml_loader import read_yaml
 
 SUMMARIES = PROJECT / "results/published"
@@ -85,11 +86,17 @@ def test_both_files_have_the_same_task_seeds_and_budget():
 
 
 def test_diloco_tries_the_same_outer_settings_with_muon():
-    for config in read_experiment(PROJECT / SWEEP.file).configs:
+    for config in read_study(SWEEP.file).configs:
         plain, muon = (config.experiment.searches[label].points for label in ("diloco", "diloco-muon"))
         assert len(plain) == len(muon) == 20
         for key in ("local_steps", "outer_lr", "outer_momentum"):
             assert [point[key] for point in plain] == [point[key] for point in muon]
+
+
+def test_replay_chooses_the_bandwidth_that_the_readme_quotes():
+    """The README quotes the highest speedup, which is that of the highest bandwidth."""
+    config, _ = choose_headline(SWEEP, read_study(SWEEP.file), PROJECT)
+    assert config.values == {"bandwidth": "8"}
 
 
 def test_ratio_is_a_transfer_between_ireland_and_sydney_in_steps():

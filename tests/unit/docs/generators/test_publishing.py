@@ -15,7 +15,6 @@ from docs.generators.published import read_publication, write_publication
 from docs.generators.publishing import publish
 from docs.generators.replay import Replay, choose_headline, format_replay, replay
 from testbed.errors import UserError
-from testbed.paths import PROJECT
 from testbed.version import version
 from tests.support.cli import run_cli
 
@@ -136,13 +135,6 @@ def test_replay_takes_the_rate_of_a_grid_and_follows_a_respelled_axis(stored, tm
     assert (config.values["bandwidth"], summary.experiment) == ("1000 kbit/s", SLOW)
     with pytest.raises(UserError, match="no selected configuration was published"):
         replay(respelled, tmp_path, ["bandwidth=10 Mbit/s"])
-
-
-def test_headline_of_the_study_of_slow_links_is_the_one_in_the_readme():
-    """The README quotes the highest speedup, which is that of the highest bandwidth."""
-    study = generate_results.load("break-even")
-    config, _ = choose_headline(study, read_sweep(study, PROJECT), PROJECT)
-    assert config.values == {"bandwidth": "8"}
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,7 @@ from testbed.runner.loading import read_experiment
 from testbed.runner.tuner.tuning import apply_tuning
 from testbed.spec.metric import ACCURACY
 from testbed.tools.studies.leaderboard import NOT_REACHED, compute_ranks, describe_rank
-from tests.support.cli import run_cli, run_without_report
+from tests.support.cli import SKIP_REPORT, run_cli, run_without_report
 
 pytestmark = pytest.mark.exhaustive
 
@@ -112,7 +112,7 @@ def test_supports_single_numeric_axis_without_tuning(suite: Path) -> None:
     assert [row[0] for row in table if "--" not in row[0]] == ["Batch_size", "8", "32"]
     shutil.copy(suite / "results/plain/sweep.csv", suite / "plain.csv")
     (suite / "ssgd.py").write_text("raise ValueError")  # the built-in name takes precedence
-    result = run_cli(suite, "atlas", "plain.yaml", "--add", "ssgd")
+    result = run_cli(suite, "atlas", "plain.yaml", "--add", "ssgd", **{SKIP_REPORT: "1"})
     assert result.returncode == 0, result.stderr
     assert [line.partition(":")[0] for line in result.stdout.splitlines()[-2:]] == ["8", "32"]
     assert "ssgd" not in result.stdout.splitlines()[-1]  # not compared with itself
@@ -173,7 +173,7 @@ def test_only_limits_the_page_and_the_ranking(suite: Path) -> None:
     assert result.returncode == 0, result.stderr
     page = (suite / "thick.md").read_text()
     assert "testbed run small.yaml --only 'network=thick links'" in page and "### Thin links" not in page
-    result = run_cli(suite, "atlas", "small.yaml", "--add", "asgd", *only)
+    result = run_cli(suite, "atlas", "small.yaml", "--add", "asgd", *only, **{SKIP_REPORT: "1"})
     assert result.returncode == 0, result.stderr
     assert result.stdout.splitlines()[-1].startswith("thick links, short: ")
     assert [path.name for path in (suite / "results/small-asgd").glob("network=*")] == [
