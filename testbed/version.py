@@ -1,14 +1,18 @@
 """The package version. Its patch number is the commit count, so every commit is an upgrade for pip."""
 
+import hashlib
 import re
 import subprocess
+from contextlib import suppress
 from functools import cache
+from glob import glob
 from importlib import metadata
 from pathlib import Path
 
 SERIES = "0.2"
 NAME = "wan-testbed"
-_ROOT = Path(__file__).resolve().parents[1]
+_PACKAGE = Path(__file__).resolve().parent
+_ROOT = _PACKAGE.parent
 
 
 @cache
@@ -29,3 +33,14 @@ def version() -> str:
         return metadata.version(NAME)
     except metadata.PackageNotFoundError:
         return f"{SERIES}.0"
+
+
+@cache
+def hash_package() -> str:
+    """Return a SHA-256 of the package's source. It tells versions apart, but never makes a run outdated."""
+    digest = hashlib.sha256()
+    # Strings are several times as fast as paths here.
+    for name in sorted(glob("**/*.py", root_dir=_PACKAGE, recursive=True), key=lambda name: name.split("/")):
+        with suppress(FileNotFoundError, IsADirectoryError), open(f"{_PACKAGE}/{name}", "rb", buffering=0) as file:
+            digest.update(f"{name}\0".encode() + file.read())
+    return digest.hexdigest()

@@ -20,10 +20,10 @@ from testbed.errors import IncompleteError, UserError
 from testbed.paths import PACKAGE, get_cache_dir
 from testbed.record.annotations.files import hash_annotations
 from testbed.record.annotations.selection import list_config_dirs
-from testbed.record.provenance.environment import hash_package
 from testbed.record.run_dir import LOCK_FILE
 from testbed.runner.reporting.comparison import REPORT_FILE, DirectoryComparison, ExperimentComparison
 from testbed.system.atomic_write import write_atomically
+from testbed.version import hash_package
 lazy from testbed.analysis.report.section import SectionBuilder
 
 if TYPE_CHECKING:

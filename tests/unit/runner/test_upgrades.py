@@ -86,7 +86,7 @@ def test_former_interval_and_step_are_repeated(tmp_path):
 def test_search_that_now_needs_more_trials_is_reported_and_keeps_its_old_winner(tmp_path):
     project = make_tuned_project(tmp_path, 4)
     store_former(project, tune={"trials": 7, "lr": {"min": 0.01, "max": 1}})
-    assert "tuned the experiment with other trials" in print_comparison(tmp_path, "x.yaml").stderr
+    assert "although the search lacks trials" in print_comparison(tmp_path, "x.yaml").stderr
     project.run()
     assert list_repeated(project) == {"a"}
     assert len(list(project.root.glob("a/superseded/seed1-*/DONE"))) == 1
