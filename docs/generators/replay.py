@@ -49,7 +49,6 @@ class Replay:
     """The versions that produced the summary."""
     published: Values
     replayed: Values
-    """A run that failed has no values."""
     remarks: Sequence[str] = ()
     """Known changes that may explain a difference."""
 
@@ -79,7 +78,7 @@ def replay(publication: Publication, root: Path, only: Sequence[str] = (), seed:
         seed: A published seed; by default, the first.
 
     Raises:
-        UserError: If the summary lacks the selection or the seed, or this machine cannot run the experiment.
+        UserError: If the summary lacks the selection or the seed, or a run cannot start or fails.
     """
     sweep = read_sweep(publication, root)
     remarks = list_setting_changes(publication, sweep, root)
@@ -171,11 +170,12 @@ def _apply_tuning(
 
 
 def _measure(publication: Publication, sweep: Sweep, results: Path) -> Values:
-    """Return the values of the runs that finished."""
-    finished = [run.algorithm.label for run in sweep.runs if RunDir.for_run(results, run).done]
-    if not finished:
-        return {}
-    sweep = select_configs(sweep, finished)
+    """Return the values of the runs, all of which must have finished."""
+    for run in sweep.runs:
+        run_dir = RunDir.for_run(results, run)
+        if not run_dir.done:
+            problem = f"{run.algorithm.label} failed, so there is nothing to compare: {run_dir.error_message}"
+            raise UserError(f"{problem}\nTo keep its logs, run: {publication.command}")
     (seed,) = sweep.first.seeds
     values = dict(_iter_values(summarise(load_complete_results(sweep.first, results)), seed))
     for target in publication.other_targets:

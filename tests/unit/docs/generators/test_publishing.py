@@ -5,6 +5,7 @@ import math
 import os
 import shutil
 from dataclasses import replace
+from unittest.mock import patch
 
 import pandas as pd
 import pytest
@@ -15,6 +16,7 @@ from docs.generators.published import read_publication, write_publication
 from docs.generators.publishing import publish
 from docs.generators.replay import Replay, choose_headline, format_replay, replay
 from testbed.errors import UserError
+from testbed.record.run_dir import RunDir
 from testbed.version import version
 from tests.support.cli import run_cli
 
@@ -135,6 +137,18 @@ def test_replay_takes_the_rate_of_a_grid_and_follows_a_respelled_axis(stored, tm
     assert (config.values["bandwidth"], summary.experiment) == ("1000 kbit/s", SLOW)
     with pytest.raises(UserError, match="no selected configuration was published"):
         replay(respelled, tmp_path, ["bandwidth=10 Mbit/s"])
+
+
+def test_failed_run_is_reported_with_its_reason(stored, tmp_path):
+    (tmp_path / "x.yaml").write_text(EXPERIMENT)
+
+    def fail(sweep, results, *_):
+        run_dir = RunDir.for_run(results, sweep.runs[0])
+        run_dir.path.mkdir(parents=True)
+        run_dir.fail("ModuleNotFoundError: No module named 'mpi4py'")
+
+    with patch("docs.generators.replay.run_experiment", fail), pytest.raises(UserError, match=r"ssgd failed.*mpi4py"):
+        replay(stored, tmp_path)
 
 
 @pytest.mark.parametrize(
