@@ -5,7 +5,6 @@ import traceback
 import weakref
 
 import pytest
-from matplotlib.figure import Figure
 from typer.testing import CliRunner
 
 from testbed.analysis.bottleneck.transfer_limits import Transfers
@@ -99,12 +98,9 @@ def watcher(monkeypatch):
 
 
 @pytest.fixture
-def undrawn_figures(monkeypatch):
-    """Build the figures in this process, where the watcher is. Their layout and drawing need no rows."""
+def one_process(monkeypatch):
+    """Build the figures in this process, where the watcher is."""
     monkeypatch.setattr("testbed.analysis.outputs.count_cpus", lambda: 1)
-    monkeypatch.setattr("testbed.analysis.figures.paper.render.finalise_layout", lambda figure: None)
-    monkeypatch.setattr("testbed.analysis.figures.comparison.freeze_layout", lambda figure: None)
-    monkeypatch.setattr(Figure, "savefig", lambda *arguments, **options: None)
 
 
 @pytest.mark.parametrize(
@@ -120,7 +116,7 @@ def undrawn_figures(monkeypatch):
         pytest.param(SWEEP, [["results/x"], ["x.yaml", "--paper"]], marks=pytest.mark.slow, id="sweep"),
     ],
 )
-@pytest.mark.usefixtures("undrawn_figures")
+@pytest.mark.usefixtures("one_process")
 def test_runs_are_unpacked_one_at_a_time(tmp_path, monkeypatch, watcher, settings, reports):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "x.yaml").write_text(COMMON + settings)

@@ -128,6 +128,7 @@ def test_unlike_rounds_name_no_winner(algorithms, horizon, is_undecided, tmp_pat
     assert len(summary.algorithms) == len(algorithms)
 
 
+@pytest.mark.draws
 @pytest.mark.slow
 def test_sweep_with_unlike_rounds_is_drawn_without_a_winner(tmp_path):
     sections = {"algorithms": ["fedavg", "adpsgd"], "horizon": {"rounds": 10}, "matrix": {"workload.lr": [0.1, 0.2]}}

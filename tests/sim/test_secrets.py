@@ -82,6 +82,7 @@ def test_python_call_is_recorded_without_it(tmp_path, monkeypatch):
     assert not list_exposed(project.root)
 
 
+@pytest.mark.draws
 @pytest.mark.slow
 def test_report_of_old_results_masks_it_and_their_runs_are_reused(tmp_path):
     project = make_project(tmp_path)

@@ -273,6 +273,7 @@ def test_headline_gives_the_epochs_of_a_last_round_that_overshoots(tmp_path):
     assert run_sites(tmp_path, name="y", algorithms=algorithms).answer.startswith("After 6 epochs,")
 
 
+@pytest.mark.draws
 @pytest.mark.slow
 def test_diverged_runs_print_neither_a_score_nor_a_warning_of_a_library(tmp_path):
     write_sites(tmp_path, is_regression=True)

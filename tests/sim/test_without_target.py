@@ -139,7 +139,9 @@ def test_answer_agrees_with_the_recorded_tables(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("case", ["time", "regression", "sweep", "tuned"])
+@pytest.mark.parametrize(
+    "case", ["regression", "tuned", *(pytest.param(case, marks=pytest.mark.draws) for case in ("time", "sweep"))]
+)
 def test_every_output_gives_the_answer_and_none_shows_a_target(tmp_path, case):
     sections = {
         "time": {"algorithms": ["fedavg", "adpsgd", "local"], "energy": {"computing": "10 W", "waiting": "3 W"}},

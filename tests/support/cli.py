@@ -21,6 +21,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 from unittest.mock import patch
 
+from tests.support.drawing import make_drawing_optional
 from tests.support.orphans import ROOT
 from tests.support.timeout import TIMEOUT
 
@@ -108,6 +109,7 @@ def _preload() -> None:
     sys.modules["scipy.stats"].qmc.Sobol(1)  # loads its direction numbers
     sys.modules["testbed.record.provenance.environment"].hash_package()
     _prepare_reports()
+    make_drawing_optional()
 
 
 def _prepare_reports() -> None:

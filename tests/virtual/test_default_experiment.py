@@ -37,6 +37,7 @@ def test_only_the_control_sends_no_models(results):
     assert set(messages[messages["bytes"] >= 200_000]["algorithm"]) == ALGORITHMS - {"local"}
 
 
+@pytest.mark.draws
 def test_writes_figure_and_report(results):
     assert (results / "time_to_accuracy.png").read_bytes().startswith(b"\x89PNG")
     assert all(name in (results / "report.html").read_text() for name in ("NBSync", "NetMax", "FedAvg", "AD-PSGD"))

@@ -83,7 +83,7 @@ def generate_comparison(number: int, directory: Path) -> DirectoryComparison:
             key: replace(spec, workload=replace(spec.workload, data=data, model=model, **extras))
             for key, spec in results.specs.items()
         }
-        configs.append(({"model": model} if models[1:] else {}, replace(results, specs=specs)))
+        configs.append(({"model": model} if models[1:] else {}, results.replace(specs=specs)))
     return analyse_configs(SweepComparison if models[1:] else ExperimentComparison, directory, configs)
 
 
@@ -162,6 +162,7 @@ def test_caveats_follow_the_setup_in_order_of_consequence(tmp_path: Path) -> Non
     assert "the runs have 1 error" in EXPERIMENT_PLOTS["time_to_target"](comparison).caption.lower()
 
 
+@pytest.mark.draws
 def test_main_only_writes_the_latex_file_and_its_figures(tmp_path: Path) -> None:
     write_demo_results(tmp_path)
     comparison = analyse_configs(ExperimentComparison, tmp_path, [({}, load_results(tmp_path, "demo"))])

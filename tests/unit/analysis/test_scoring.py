@@ -63,7 +63,7 @@ def test_replicas_have_two_scores(score, expected):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("workers", [1, 2])
+@pytest.mark.parametrize("workers", [pytest.param(1, marks=pytest.mark.draws), 2])
 def test_control_without_rivals_is_a_problem_only_if_it_could_communicate(workers, tmp_path):
     results = run(tmp_path, network=EASY["network"] | {"workers": workers}, algorithms=["local"])
     assert results.summary["reached"].item() == 1

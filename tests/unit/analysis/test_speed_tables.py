@@ -1,6 +1,7 @@
 """Tests for the speedups and times along a sweep, in tables and figures."""
 
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 
 import numpy as np
@@ -16,7 +17,8 @@ from testbed.analysis.speed_tables import (
     tabulate_speedups,
     tabulate_times,
 )
-from testbed.runner.reporting.comparison import with_baseline
+from testbed.analysis.sweep import SweepSummary
+from testbed.runner.reporting.comparison import DirectoryComparison, with_baseline
 from testbed.runner.reporting.stored_runs import compare_directory
 from testbed.scripting.plots import Plots
 from testbed.terminal.sweep_table import fit_sweep_tables
@@ -50,8 +52,19 @@ def root(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return root
 
 
+@cache
+def get_sweep(root: Path, baseline: str) -> SweepSummary:
+    """Return the summary with a baseline, which takes a second and is therefore shared."""
+    return with_baseline(get_comparison(root), baseline).sweep
+
+
+@cache
+def get_comparison(directory: Path) -> DirectoryComparison:
+    return compare_directory(directory)
+
+
 def get_cells(root: Path, baseline: str) -> dict[str, list[str]]:
-    table = tabulate_speedups(with_baseline(compare_directory(root), baseline).sweep)
+    table = tabulate_speedups(get_sweep(root, baseline))
     assert table is not None
     return {heading: cells for heading, *cells in zip(*table.rows, strict=True)}
 
@@ -61,7 +74,7 @@ def test_baseline_may_have_the_other_spelling(root: Path) -> None:
 
 
 def test_speedups_refer_to_one_baseline(root: Path) -> None:
-    assert tabulate_speedups(compare_directory(root).sweep) is None
+    assert tabulate_speedups(get_comparison(root).sweep) is None
     assert get_cells(root, "fedavg") == {
         "case": ["a", "b", "c"],
         "NBSync": ["4.00x", "> 4.00x", "3.00x"],
@@ -71,8 +84,8 @@ def test_speedups_refer_to_one_baseline(root: Path) -> None:
 
 def test_reference_can_be_the_baseline(root: Path) -> None:
     assert get_cells(root, "centralised")["NBSync"] == ["0.50x", "0.20x", "-"]
-    assert "with case=c," in describe_missing_baseline(with_baseline(compare_directory(root), "centralised").sweep)
-    single = with_baseline(compare_directory(root / "case=a"), "centralised")
+    assert "with case=c," in describe_missing_baseline(get_sweep(root, "centralised"))
+    single = with_baseline(get_comparison(root / "case=a"), "centralised")
     assert single.analysis.ranking["fedavg"].speedup.factor == pytest.approx(5 / 40)
     assert not describe_unusable_baseline(single.sweep)
 
@@ -86,7 +99,7 @@ def test_control_as_the_baseline_gets_a_message(root: Path, directory: str) -> N
 
 
 def test_narrow_terminal_keeps_every_speedup(root: Path) -> None:
-    sweep = with_baseline(compare_directory(root), "fedavg").sweep
+    sweep = get_sweep(root, "fedavg")
     sweep = replace(sweep, variant_names={"nbsync": "NBSync with a long name", "ssgd": "SSGD with a long name"})
     console = Console(width=40, record=True)
     console.print(*fit_sweep_tables(sweep, 40))
@@ -94,7 +107,7 @@ def test_narrow_terminal_keeps_every_speedup(root: Path) -> None:
 
 
 def test_title_of_a_narrow_table_stays_on_one_line(root: Path) -> None:
-    sweep = with_baseline(compare_directory(root), "centralised").sweep
+    sweep = get_sweep(root, "centralised")
     console = Console(width=80, record=True)
     console.print(*fit_sweep_tables(sweep, 80))
     assert "peedup over Centralised (reference)" in console.export_text()
@@ -104,7 +117,7 @@ def test_title_of_a_narrow_table_stays_on_one_line(root: Path) -> None:
 def test_subclass_of_plots_needs_only_one_configuration(root: Path) -> None:
     class OwnPlots(Plots):
         def _get_only_analysis(self):
-            return compare_directory(root / "case=a").analysis
+            return get_comparison(root / "case=a").analysis
 
         def _find_label(self, algorithm):
             return algorithm
@@ -124,6 +137,7 @@ def test_figure_has_the_speedups_and_their_bounds(root: Path) -> None:
     assert [(marker.vertices[:, 1].max() > 0, *values) for marker, values in arrows] == [(True, 4.0), (False, 0.5)]
 
 
+@pytest.mark.draws
 @pytest.mark.slow
 def test_report_and_paper_have_the_speedups(root: Path) -> None:
     assert run_cli(root, "report", ".", "--baseline", "fedavg", "--paper").returncode == 0
@@ -133,7 +147,7 @@ def test_report_and_paper_have_the_speedups(root: Path) -> None:
     assert "speedups}" in (root / "paper/results.tex").read_text()
 
 
-def run_matrix(directory: Path, matrix: str):
+def run_matrix(directory: Path, matrix: str, algorithms: list[str]):
     sections = yaml.safe_load(FILE) | {"matrix": yaml.safe_load(matrix), "horizon": {"time": "1 s"}}
     sections["network"] = {
         "sites": {"oslo": {"hosts": ["server", "w1"]}, "lima": {"hosts": ["w2"]}},
@@ -141,6 +155,7 @@ def run_matrix(directory: Path, matrix: str):
         "server": "server",
         "workers": {"oslo": 1, "lima": 1},
     }
+    sections["algorithms"] = algorithms
     sections["prices"] = {"gb_between_sites": 0.02, "device_hour": {"oslo": 1, "lima": 1}}
     results = call_without_report(tb.run, sections | {"name": "x"}, results=directory, jobs=1)
     return compare_directory(results.folder).sweep
@@ -158,13 +173,14 @@ def run_matrix(directory: Path, matrix: str):
     ],
 )
 def test_only_an_axis_of_slowdowns_is_called_one(tmp_path: Path, matrix: str, heading: str) -> None:
-    assert run_matrix(tmp_path, matrix).get_heading("lima") == heading
+    assert run_matrix(tmp_path, matrix, ["ssgd"]).get_heading("lima") == heading
 
 
 @pytest.mark.slow
 def test_time_per_epoch_is_not_shown_as_the_time_taken(tmp_path: Path) -> None:
     """An epoch of SSGD is 90 steps of 100 ms."""
-    table = tabulate_times(run_matrix(tmp_path, "horizon: {timed: {time: 1 s}, counted: {epochs: 2}}"))
+    matrix = "horizon: {timed: {time: 1 s}, counted: {epochs: 2}}"
+    table = tabulate_times(run_matrix(tmp_path, matrix, ["ssgd", "local"]))
     assert table is not None
     cells = {row[0]: row[1].replace("(", "").split() for row in table.rows[1:]}
     assert cells["timed"][0] == MISSING

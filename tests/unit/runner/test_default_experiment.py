@@ -108,6 +108,7 @@ def test_ranking_holds_when_the_hosts_are_renamed(tmp_path):
     assert [(first, second) for first, second in leads if times[first] >= times[second]] == []
 
 
+@pytest.mark.draws
 @pytest.mark.slow
 def test_preview_draws_a_labelled_figure_and_leaves_results_alone(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)

@@ -50,6 +50,7 @@ def run(text=EXPERIMENT, **options):
     return [line for line in output.getvalue().splitlines() if "runs done" not in line]
 
 
+@pytest.mark.draws
 @pytest.mark.slow
 def test_curves_follow_the_first_seed_and_are_drawn_once(texts):
     lines = run()

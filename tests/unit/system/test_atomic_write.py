@@ -40,6 +40,7 @@ def test_failed_write_keeps_previous_content(tmp_path: Path) -> None:
     assert list(page.parent.iterdir()) == [page]
 
 
+@pytest.mark.draws
 @full_disk()
 def test_figure_write_error_includes_path_and_cause(tmp_path: Path) -> None:
     pattern = rf"^{tmp_path}/a\.png cannot be written: File too large; copy the results$"

@@ -229,6 +229,7 @@ def test_confidence_interval_is_shown_if_it_differs_from_the_range(tmp_path: Pat
     assert rows[1].startswith("FedAvg 50 s 10 to 90 s 20 to 80 s")
 
 
+@pytest.mark.draws
 def test_sweep_has_a_report_and_a_latex_table(tmp_path: Path) -> None:
     for rate, time in ((5, 200.0), (50, 15.0)):  # the horizon is 120 s
         for label, reached in (("fedavg", 30.0), ("ssgd", time)):

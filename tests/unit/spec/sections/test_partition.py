@@ -100,6 +100,7 @@ def write_run(results: Path, partition: Partition) -> None:
     write_rows(root.table_path("classes"), "classes", count_classes(run))
 
 
+@pytest.mark.draws
 @pytest.mark.slow
 def test_figure_shows_classes_per_worker(tmp_path: Path) -> None:
     write_run(tmp_path, {"classes": 5})
