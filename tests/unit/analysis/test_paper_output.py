@@ -50,7 +50,7 @@ MAX_WORDS = 90
 @pytest.fixture(autouse=True)
 def runs_are_current(monkeypatch: pytest.MonkeyPatch) -> None:
     """The generated runs get their custom workload after they were stored, so they record no revision for it."""
-    monkeypatch.setattr("testbed.analysis.checks.later_changes.list_corrections", lambda run, run_dir: [])
+    monkeypatch.setattr("testbed.analysis.checks.later_changes.list_corrections", lambda provenance: [])
 
 
 def check_caption(caption: str) -> None:
