@@ -29,6 +29,7 @@ import numpy as np
 
 from testbed.compute.threads import use_threads
 from testbed.record.output import Origin, attribute_output, get_origin
+from testbed.workload.device_vector import DeviceVector
 from testbed.workload.objective import Objective
 
 _MFD_CLOEXEC = 1
@@ -117,7 +118,7 @@ class ComputePool:
             self._grow(duration)
             self._receive()
         if is_expensive and self._num_ready:
-            job.args = tuple(arg.copy() if isinstance(arg, np.ndarray) else arg for arg in args)
+            job.args = tuple(arg.copy() if isinstance(arg, np.ndarray | DeviceVector) else arg for arg in args)
             job.origin = get_origin()
             self._backlog.append(job)
             self._fill_slots()

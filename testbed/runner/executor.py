@@ -173,8 +173,8 @@ def execute_batch(
         key = progress.label, progress.seed
         if progress.state == "done" and key in may_stall:
             progress = replace(progress, stall=_describe_stall(*may_stall[key]))
-        if progress.warning and key not in warned:
-            warned.add(key)
+        if progress.warning and (key, progress.warning) not in warned:
+            warned.add((key, progress.warning))
             log.warning("%s seed %d: %s", *key, progress.warning)
         reporter.update(progress)
         if progress.state in ("done", "failed"):

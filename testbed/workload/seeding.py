@@ -25,6 +25,8 @@ def start_gpu() -> None:
     os.environ.setdefault("CUBLAS_WORKSPACE_CONFIG", ":4096:8")
     torch.cuda.init()  # type: ignore[no-untyped-call]
     torch.use_deterministic_algorithms(True, warn_only=True)
+    # That mode would also fill every new tensor with NaN, which costs a kernel each.
+    torch.utils.deterministic.fill_uninitialized_memory = False  # type: ignore[attr-defined]
 
 
 @contextmanager

@@ -11,11 +11,11 @@ from unittest.mock import patch
 
 import torch
 from torch.overrides import TorchFunctionMode
-from torch.utils._pytree import tree_leaves
 
 NUM_GPUS = 2
 _MAY_MIX = {"copy_", "__set__", "view_as", "_has_compatible_shallow_copy_type"}
 _INDEXING = {"__getitem__", "__setitem__"}
+_READING = {"item", "tolist", "equal", "__float__", "__int__", "__bool__"}
 
 
 def _is_on_gpu(tensor: torch.Tensor) -> bool:
@@ -32,7 +32,11 @@ def _move(tensor: torch.Tensor, on_gpu: bool) -> torch.Tensor:
 
 
 def _list_tensors(value: Any) -> list[torch.Tensor]:
-    return [leaf for leaf in tree_leaves(value) if isinstance(leaf, torch.Tensor)]
+    if isinstance(value, torch.Tensor):
+        return [value]
+    if isinstance(value, dict):
+        value = list(value.values())
+    return [tensor for item in value for tensor in _list_tensors(item)] if isinstance(value, list | tuple) else []
 
 
 class StandInGpu(TorchFunctionMode):
@@ -44,9 +48,18 @@ class StandInGpu(TorchFunctionMode):
         self.seeds: list[int] = []
         self.num_transferred = 0
         """Number of values that have been copied between the host and the device."""
+        self.num_pinned = 0
+        """Number of values that have been copied to pinned memory, which are those of the batches."""
+        self.num_waits = 0
+        """Number of times that the host has waited for the device while that had work to do."""
+        self._is_busy = False
 
     def start(self) -> None:
         self.is_started = True
+
+    def _wait(self) -> None:
+        self.num_waits += self._is_busy
+        self._is_busy = False
 
     def __torch_function__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
         kwargs, name = kwargs or {}, func.__name__
@@ -56,6 +69,13 @@ class StandInGpu(TorchFunctionMode):
         on_gpu = any(map(_is_on_gpu, tensors))
         if name == "__get__" and on_gpu and func.__self__.__name__ in ("device", "is_cuda"):
             return torch.device("cuda", 0) if func.__self__.__name__ == "device" else True
+        if name == "is_pinned":
+            return False
+        if name == "pin_memory":
+            self.num_pinned += args[0].numel()
+            return args[0].clone()
+        if on_gpu and name in _READING:
+            self._wait()
         if name in ("to", "cuda", "cpu"):
             device, dtype, *_ = (
                 torch._C._nn._parse_to(*args[1:], **kwargs) if name == "to" else (torch.device(name), None)
@@ -67,6 +87,8 @@ class StandInGpu(TorchFunctionMode):
             self.is_started |= on_gpu
             if on_gpu != _is_on_gpu(tensor):
                 self.num_transferred += tensor.size().numel()  # a lazy parameter has no numel
+                if not kwargs.get("non_blocking"):
+                    self._wait()
             return _move(tensor, on_gpu)
         if kwargs.get("device") is not None:
             on_gpu = torch.device(kwargs["device"]).type == "cuda"
@@ -78,11 +100,13 @@ class StandInGpu(TorchFunctionMode):
             raise RuntimeError(f"{name}: expected all tensors to be on the same device, but found cuda:0 and cpu")
         if is_mixed and name == "copy_":
             self.num_transferred += args[0].numel()
+            self._wait()
         result = func(*args, **kwargs)
         if on_gpu and name not in _MAY_MIX:
             with torch._C.DisableTorchFunction():
                 for tensor in _list_tensors(result):
                     tensor.untyped_storage().on_gpu = True  # type: ignore[attr-defined]
+                    self._is_busy = True
         return result
 
 

@@ -16,6 +16,7 @@ from testbed.network.gso import MAX_BURST_TIME, get_gso_max_segs
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import ADAPTIVE
 from testbed.spec.run import RunSpec
+from testbed.workload.backends.base import can_keep_vectors_on_device
 from testbed.workload.datasets.registry import get_dataset_info
 from testbed.workload.layout import get_layout_path, get_model_bytes
 
@@ -75,7 +76,8 @@ def estimate_full_runtime(run: RunSpec, timing: WorkloadTiming | None = None) ->
     size = get_model_bytes(run.workload.model, run.workload.data)
     timing = timing or _guess_timing(run, size)
     seconds = STARTUP_TIME + timing.setup + work.steps * (TIME_PER_STEP + timing.step)
-    seconds += work.exchanges * size * TIME_PER_MODEL_BYTE
+    if not can_keep_vectors_on_device(run):  # a GPU copies and averages a model in a fraction of a step
+        seconds += work.exchanges * size * TIME_PER_MODEL_BYTE
     seconds += _estimate_evaluation_time(run, work, timing)
     if ENGINES[run.engine].real_time:
         return max(seconds, STARTUP_TIME + work.duration)

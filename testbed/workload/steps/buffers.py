@@ -6,7 +6,7 @@ as recommended by Wu and Johnson (2021, arXiv:2105.07576). Frozen layers keep th
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from operator import attrgetter
 
 import torch
@@ -88,8 +88,10 @@ class Buffers:
 
     def recompute_statistics(self, run_batches: Callable[[], object]) -> list[torch.Tensor]:
         """Return the running statistics of the batches that `run_batches` passes through the module."""
-        with self.evaluation_mode():
+        with self.evaluation_mode(), ExitStack() as stack:
             for norm in self.norms:
+                # Without a momentum, every training step would wait for a GPU to read the layer's count of batches.
+                stack.callback(setattr, norm, "momentum", norm.momentum)
                 norm.reset_running_stats()
                 norm.momentum = None  # cumulative average
                 norm.train()

@@ -51,9 +51,20 @@ def to_device(value: Any, device: str) -> Any:
     def convert(leaf: Any) -> Any:
         if isinstance(leaf, np.ndarray) and leaf.dtype.kind in "biuf":
             leaf = torch.from_numpy(leaf if leaf.flags.writeable else leaf.copy())
-        return leaf.to(device) if device != "cpu" and hasattr(leaf, "to") else leaf
+        if device == "cpu" or not hasattr(leaf, "to"):
+            return leaf
+        if _can_pin(leaf):  # a copy from other memory would wait until the GPU has finished the previous step
+            return leaf.pin_memory().to(device, non_blocking=True)
+        return leaf.to(device)
 
     return map_leaves(convert, value)
+
+
+def _can_pin(leaf: Any) -> bool:
+    """Return whether `pin_memory` copies a value. The user's loader may overwrite a tensor that it pinned itself."""
+    if type(leaf) is not torch.Tensor or leaf.device.type != "cpu" or leaf.layout != torch.strided or leaf.is_nested:
+        return False
+    return leaf.is_contiguous() and not leaf.is_pinned()
 
 
 def bind_forward(net: nn.Module, inputs: Any, target: Any) -> Call:

@@ -20,7 +20,14 @@ from testbed.spec.run import LOSSES
 from testbed.usercode.errors import UserCodeError, describe_type, format_call_error
 from testbed.usercode.loader import load_function
 from testbed.workload.datasets.base import DatasetInfo, Encoding
-from testbed.workload.steps.calling import FirstSuccessful, find_activation, get_logits, get_model_loss, list_outputs
+from testbed.workload.steps.calling import (
+    FirstSuccessful,
+    find_activation,
+    get_logits,
+    get_model_loss,
+    list_outputs,
+    to_device,
+)
 from testbed.workload.steps.observation import LabelTracker, confirm_broadcasts
 from testbed.workload.task import get_loss_family
 
@@ -135,6 +142,7 @@ class Criterion:
 
     def __init__(self, info: DatasetInfo, loss: str, ignore_index: int, device: str = "cpu") -> None:
         self._info, self._loss, self._ignore_index = info, loss, ignore_index
+        self._device = device
         self._family = get_loss_family(loss)
         self._function = _load_loss(loss, device) if loss and loss not in LOSSES else None
         self.activation = ""
@@ -325,12 +333,16 @@ class Criterion:
         """Return the mean of a built-in loss. Shapes that needed no alignment are not checked again.
 
         PyTorch's own mean is faster and has the same gradient, but a loss that `is_reported` rounds as in `Prediction`.
+        The target may still be on the host, where checking it does not wait for a GPU.
         """
+        given_target = target
+        if self._device != "cpu":
+            target = to_device(target, self._device)
         signature = None
         if type(output) is torch.Tensor and type(target) is torch.Tensor and not self.activation:
             signature = output.shape, target.shape, target.dtype
         if signature in self._plain_signatures:
-            labels = target.tolist()
+            labels = given_target.tolist()
             if min(labels) >= 0 and max(labels) < output.shape[1] and self._ignore_index not in labels:
                 if is_reported:
                     return functional.cross_entropy(output, target, reduction="none").mean()

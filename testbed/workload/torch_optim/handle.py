@@ -69,10 +69,7 @@ class TorchOptimiser(Optimiser):
         self.state = np.array(buffers, np.float32)
         self.steps = steps
 
-    def matches_torch(self, workload: Workload) -> bool:
-        return self.follows(workload)
-
-    def step(self, model: Vector, gradient: Vector, lr: float, *, raw: bool = False) -> None:
+    def step(self, model: Vector, gradient: Vector, lr: float, *, raw: bool = False, is_all_used: bool = False) -> None:
         if len(model) != self._size or len(gradient) != self._size:
             problem = f"a PyTorch optimiser updates whole models of {self._size:,} values, but got {len(model):,}"
             raise ValueError(f"{problem}; pass the whole model, or give this algorithm a built-in optimiser")

@@ -13,6 +13,7 @@ from testbed.api import Vector
 from testbed.spec.run import Workload
 from testbed.spec.training import MUON
 from testbed.workload.backends.pytorch import USED_MARK, TorchBackend
+from testbed.workload.device_vector import is_on_device, to_tensor
 from testbed.workload.seeding import seed_global_rngs
 from testbed.workload.steps.lightning_trainer import OptimiserError
 from testbed.workload.torch_optim.bfloat16 import Float32Products, has_slow_products
@@ -54,12 +55,13 @@ class Stepper:
 
     def update(self, state: State, model: Vector, gradient: Vector, lr: float, samples: int) -> Optimisers:
         """Take a step on vectors; see `testbed.workload.torch_optim.handle.Update`."""
-        gradient = np.array(gradient, np.float32)  # an optimiser may modify or keep it
+        # An optimiser may modify or keep the gradient.
+        gradient = gradient.astype(np.float32) if is_on_device(gradient) else np.array(gradient, np.float32)
         unused = self._remove_marks(gradient) if self._net.marks_used else []
-        gradients: list[torch.Tensor | None] = [*self._net.split(torch.from_numpy(gradient).to(self._net.device))]
+        gradients: list[torch.Tensor | None] = [*self._net.split(to_tensor(gradient).to(self._net.device))]
         for index in unused:
             gradients[index] = None
-        return self.step(state, torch.from_numpy(model), gradients, lr, samples)
+        return self.step(state, to_tensor(model), gradients, lr, samples)
 
     def _remove_marks(self, gradient: Vector) -> list[int]:
         """Return the indices of the unused tensors, and remove `USED_MARK`, whose sign an optimiser might follow."""

@@ -9,8 +9,10 @@ import pytest
 import torch
 
 from testbed.spec.run import Workload
+from testbed.workload.device_vector import is_on_device
 from testbed.workload.objective import Objective
 from testbed.workload.optimiser import Optimiser, count_state_values
+from testbed.workload.steps.buffers import Buffers
 from testbed.workload.training import NonFiniteError
 from tests.support.stand_in_gpu import use_stand_in_gpu
 
@@ -21,6 +23,12 @@ from torch import nn
 class Plain(nn.Sequential):
     def __init__(self):
         super().__init__(nn.Flatten(), nn.Linear(64, 32), nn.Tanh(), nn.Dropout(0.2), nn.Linear(32, 10))
+
+class Strict(Plain):
+    def forward(self, x):
+        assert not self[1].weight.isnan().any()
+        output = super().forward(x)
+        return output * float("inf") if self[1].weight.abs().max() > 100 else output
 
 class Awkward(nn.Module):
     def __init__(self):
@@ -72,16 +80,36 @@ def compare(workload: Workload, rounds: list[int]) -> tuple[float, int]:
     return np.abs(actual - expected).max(), (gpu.num_transferred - batch_values) // objective.dimension
 
 
-@pytest.mark.parametrize(("settings", "expected"), [({"lr": 0.05}, 2), (MOMENTUM, 4), (ADAM, 6), (ADAMW, 6)])
+@pytest.mark.parametrize(
+    ("settings", "expected"),
+    [
+        ({"lr": 0.05}, 2), (MOMENTUM, 4), (ADAM, 6), (ADAMW, 6), (MOMENTUM | {"clip": 0.5}, 4),
+        (MOMENTUM | {"optimiser": "nesterov"}, 4), (MOMENTUM | {"optimiser": "adaptive_momentum"}, 6),
+    ],
+)  # fmt: skip
 def test_model_and_state_cross_once_in_each_direction(workload: Workload, settings: Any, expected: int) -> None:
     difference, transfers = compare(replace(workload, **settings), [20])
     assert difference < 1e-5
     assert transfers == expected
 
 
-@pytest.mark.parametrize("settings", [{"clip": 0.5}, {"optimiser": "nesterov"}, {"optimiser": "adaptive_momentum"}])
-def test_other_optimisers_update_on_the_host(workload: Workload, settings: Any) -> None:
-    assert compare(replace(workload, **MOMENTUM, **settings), [20]) == (0, 40)
+@pytest.mark.parametrize("settings", [{"lr": 0.05}, MOMENTUM, ADAMW])
+def test_host_waits_once_per_job(workload: Workload, settings: Any) -> None:
+    with use_stand_in_gpu() as gpu:
+        objective = Objective(replace(workload, **settings), 2, 1, device="cuda")
+        objective.keep_vectors_on_device()
+        objective.train(objective.initial, 0, 0, 2)  # the first batch of a size has more checks
+        gpu.num_waits = 0
+        objective.train(objective.initial, 0, 0, 6)
+    assert gpu.num_waits == 1
+
+
+def test_evaluation_restores_the_momentum_of_batch_norm() -> None:
+    """Without one, each layer reads its count of batches from the device in every step."""
+    buffers = Buffers(norm := torch.nn.BatchNorm1d(1, momentum=0.3))
+    mean, _ = buffers.recompute_statistics(lambda: [norm(torch.full((2, 1), value)) for value in (1.0, 2.0, 6.0)])
+    assert mean.item() == pytest.approx(3)
+    assert norm.momentum == 0.3
 
 
 def test_single_steps_update_on_the_host(workload: Workload) -> None:
@@ -97,23 +125,41 @@ def test_moved_modified_and_unused_parameters(workload: Workload, settings: Any,
     assert difference < 1e-5
 
 
-def test_divergence_ends_the_steps(workload: Workload) -> None:
+@pytest.mark.parametrize("keeps_vectors", [False, True])
+def test_optimiser_keeps_the_steps_before_a_divergence(workload: Workload, keeps_vectors: bool) -> None:
+    workload = replace(workload, **MOMENTUM)
+    expected = Optimiser(workload)
+    reference = Objective(workload, 2, 1)
+    reference.train(reference.initial, 0, 0, 2, optimiser=expected, lr=0.1)
     optimiser = Optimiser(workload)
     with use_stand_in_gpu():
         objective = Objective(workload, 2, 1, device="cuda")
+        if keeps_vectors:
+            objective.keep_vectors_on_device()
         with pytest.raises(NonFiniteError, match="the loss is nan"):
             objective.train(objective.initial, 0, 0, 4, optimiser=optimiser, lr=[0.1, np.nan, 0.1, 0.1])
+        momentum = np.array(optimiser.get_state()[0])
     assert optimiser.steps == 2
+    np.testing.assert_allclose(momentum, expected.get_state()[0], atol=1e-6)
+
+
+def test_error_that_follows_a_divergence_does_not_hide_it(workload: Workload) -> None:
+    """The second loss is NaN. The model would raise its error only in the third step."""
+    with use_stand_in_gpu():
+        objective = Objective(replace(workload, model=workload.model.replace(":Plain", ":Strict")), 2, 1, device="cuda")
+        with pytest.raises(NonFiniteError):
+            objective.train(objective.initial, 0, 0, 4, lr=1e6)
 
 
 def test_full_device_falls_back_to_the_host(workload: Workload, monkeypatch: pytest.MonkeyPatch) -> None:
-    original = torch.optim.SGD.step
+    original = Optimiser.step
 
-    def step(self: torch.optim.SGD) -> None:
-        original(self)
-        raise torch.cuda.OutOfMemoryError
+    def step(self: Optimiser, model: Any, *args: Any, **options: Any) -> None:
+        original(self, model, *args, **options)
+        if is_on_device(model):
+            raise torch.OutOfMemoryError
 
-    monkeypatch.setattr(torch.optim.SGD, "step", step)
+    monkeypatch.setattr(Optimiser, "step", step)
     with pytest.warns(UserWarning, match="no memory for the optimiser's state") as caught:
         difference, _ = compare(replace(workload, **MOMENTUM), [3, 3])
     assert difference == 0

@@ -1,10 +1,7 @@
 """Tests of training on a GPU. They run on a stand-in device, and also on a real GPU if there is one."""
 
 import os
-import subprocess
-import sys
 from collections.abc import Iterator
-from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 
@@ -22,9 +19,9 @@ from testbed.spec.run import TorchConfig, Workload
 from testbed.workload.checks import check_on_device, check_workload
 from testbed.workload.objective import Objective
 from testbed.workload.optimiser import Optimiser
+from tests.support.gpus import DEVICES, needs_gpu, run_command, use_gpu
 from tests.support.small_runs import make_small_run
 from tests.support.stand_in_gpu import use_stand_in_gpu
-from tests.support.timeout import TIMEOUT
 
 CODE = """
 import os, time, torch
@@ -68,12 +65,11 @@ class Lazy(nn.Sequential):
     def __init__(self):
         super().__init__(nn.Flatten(), nn.LazyLinear(10))
 """
-needs_gpu = pytest.mark.skipif(not torch.cuda.is_available(), reason="requires a GPU")
 
 
-@pytest.fixture(params=["stand-in", pytest.param("real", marks=needs_gpu)])
+@pytest.fixture(params=DEVICES)
 def gpu(request: pytest.FixtureRequest) -> Iterator[None]:
-    with use_stand_in_gpu() if request.param == "stand-in" else nullcontext():
+    with use_gpu(request.param):
         yield
 
 
@@ -175,22 +171,10 @@ def test_command_uses_every_gpu(code: Path, engine: str, is_real: bool) -> None:
         "compute: {step: 20 ms}\nalgorithms: [adpsgd]\ntorch: {device: cuda}\n"
         "horizon: {time: 1.2 s, evaluate_every: 0.6 s, target: 90%}\n"
     )
-    (folder / "sitecustomize.py").write_text(
-        "import sys\n"
-        "if any(word in str(sys.orig_argv) for word in ('torch', 'usercode', 'forkserver', 'compute.process')):\n"
-        "    from tests.support.stand_in_gpu import use_stand_in_gpu\n"
-        "    (context := use_stand_in_gpu()).__enter__()\n"
-        "elif 'sim' in sys.orig_argv:\n"
-        "    import numpy\n"  # the fork server is then a new interpreter, which gets the stand-in
-    )
     gpus = os.environ.get("CUDA_VISIBLE_DEVICES", "0,1").split(",")[: min(2, torch.cuda.device_count())]
     gpus = gpus if is_real else ["3", "5"]
-    path = [str(Path(__file__).parents[3])] + ([] if is_real else [str(folder)])
-    env = {"PYTHONPATH": os.pathsep.join(path), "CUDA_VISIBLE_DEVICES": ",".join(gpus), "GPU_LOG": f"{folder}/log"}
-    command = [sys.executable, "-m", "testbed", "run", "x.yaml", "--engine", engine]
-    result = subprocess.run(
-        command, cwd=folder, env=os.environ | env, capture_output=True, text=True, timeout=TIMEOUT, check=False
-    )
+    variables = {"CUDA_VISIBLE_DEVICES": ",".join(gpus), "GPU_LOG": f"{folder}/log"}
+    result = run_command(folder, ["run", "x.yaml", "--engine", engine], variables, is_real=is_real)
     assert result.returncode == 0, result.stderr
     assert {line for line in (folder / "log").read_text().split() if "," not in line} == set(gpus)
 
