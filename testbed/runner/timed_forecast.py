@@ -4,20 +4,18 @@ import math
 import time
 from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import replace
 from pathlib import Path
 from statistics import median
 
+from testbed.engines.estimates.gpu_sharing import count_gpu_slots
 from testbed.engines.estimates.runtime_estimate import RuntimePredictor, estimate_full_runtime
 from testbed.engines.estimates.work_estimate import count_work
-from testbed.engines.estimates.workload_timing import WorkloadTiming, time_workload
+from testbed.engines.estimates.workload_timing import TIMING_TIMEOUT, WorkloadTiming, identify_workload, time_workload
 from testbed.errors import UserError
 from testbed.runner.forecast import build_forecast
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 
-TIMING_TIMEOUT = 120.0
-"""Seconds for timing all workloads of an experiment."""
 _SCALED = "scaled by the times of finished runs"
 
 
@@ -43,7 +41,7 @@ class TimedPredictor(RuntimePredictor):
 
     def _time_workloads(self, runs: Sequence[RunSpec], timeout: float) -> None:
         deadline = time.monotonic() + timeout
-        for key, run in {_identify_workload(run): run for run in runs if _trains_workload(run)}.items():
+        for key, run in {identify_workload(run): run for run in runs if _trains_workload(run)}.items():
             self._failures[key] = f"timing took over {timeout:g} s"
             if (remaining := math.ceil(deadline - time.monotonic())) <= 0:
                 continue
@@ -54,10 +52,14 @@ class TimedPredictor(RuntimePredictor):
                     self._failures[key] = str(error).partition("\n")[0]
 
     def _estimate(self, run: RunSpec) -> float:
-        return estimate_full_runtime(run, self._timings.get(_identify_workload(run)))
+        return estimate_full_runtime(run, self._timings.get(identify_workload(run)))
 
     def predict(self, run: RunSpec) -> float:
         return self._estimate(run) * self._similar_scales.get(_identify_similar(run), 1.0)
+
+    def count_gpu_slots(self, runs: Sequence[RunSpec]) -> int:
+        """Return how many of these simulated runs the GPUs execute at once by default."""
+        return count_gpu_slots(runs, lambda run: self._timings.get(identify_workload(run)))
 
     def describe(self, runs: Sequence[RunSpec]) -> str:
         """Return clauses that qualify the estimates, with the algorithms to which each applies if they differ."""
@@ -74,7 +76,7 @@ class TimedPredictor(RuntimePredictor):
         if not _trains_workload(run):
             return _SCALED if is_scaled else "a rough estimate, as no similar run has finished yet"
         bound = _explain_upper_bound(run)
-        if (key := _identify_workload(run)) not in self._timings:
+        if (key := identify_workload(run)) not in self._timings:
             text = f"a rough estimate, as no step could be timed ({self._failures[key]})"
             if is_scaled:
                 return f"{text}, {_SCALED}"
@@ -113,15 +115,6 @@ def _trains_workload(run: RunSpec) -> bool:
     return not run.algorithm.programs and not run.is_timed
 
 
-def _identify_workload(run: RunSpec) -> str:
-    """Return a key that omits the settings that sweeps and searches vary with little effect on the time of a step."""
-    workload = replace(run.workload, lr=0.0, momentum=0.0, weight_decay=0.0, partition="iid", flip_labels=0)
-    workload = replace(workload, lr_drops=(), lr_warm_up=0, lr_cosine=None)
-    workload = replace(workload, lr_drop_fractions=(), lr_warm_up_fraction=0.0, lr_cosine_fraction=0.0, limits=None)
-    workload = replace(workload, payload=None, payload_shapes=None, scale=1.0)
-    return repr((workload, run.torch))
-
-
 def _identify_similar(run: RunSpec) -> tuple[str, str, str]:
     """Return a key for the runs whose estimates err alike. Algorithms differ greatly in how long they wait."""
-    return run.engine, run.algorithm.label, _identify_workload(run)
+    return run.engine, run.algorithm.label, identify_workload(run)

@@ -13,6 +13,7 @@ import torch
 from torch.overrides import TorchFunctionMode
 
 NUM_GPUS = 2
+MEMORY = 16 * 10**9
 _MAY_MIX = {"copy_", "__set__", "view_as", "_has_compatible_shallow_copy_type"}
 _INDEXING = {"__getitem__", "__setitem__"}
 _READING = {"item", "tolist", "equal", "__float__", "__int__", "__bool__"}
@@ -123,6 +124,7 @@ def use_stand_in_gpu() -> Iterator[StandInGpu]:
     functions = {
         "is_available": lambda: True, "device_count": lambda: NUM_GPUS, "init": gpu.start,
         "is_initialized": lambda: gpu.is_started, "manual_seed_all": gpu.seeds.append,
+        "mem_get_info": lambda: (MEMORY, MEMORY), "memory_reserved": int, "max_memory_reserved": int,
     }  # fmt: skip
     with ExitStack() as stack:
         stack.enter_context(patch.multiple(torch.cuda, **functions))

@@ -34,7 +34,8 @@ def select_sizes(runs: Iterable[RunSpec]) -> list[RunSpec]:
 def select_sim_sizes(runs: Iterable[RunSpec]) -> list[RunSpec]:
     """Return the run with the most messages among each set of runs whose estimates are otherwise equal."""
     largest_last = sorted(runs, key=estimate_sim_messages)
-    return list({(_identify_size(run), _count_idle_workers(run)): run for run in largest_last}.values())
+    sizes = {(_identify_size(run), _count_idle_workers(run), run.algorithm.is_custom): run for run in largest_last}
+    return list(sizes.values())
 
 
 def _identify_size(run: RunSpec) -> tuple[str, int]:
@@ -66,9 +67,13 @@ def estimate_activations(run: RunSpec) -> int:
 
 def estimate_sim_run(run: RunSpec) -> int:
     """Return the peak bytes of a simulated run with one process."""
+    return _estimate_process(run, count_model_copies(run)) + estimate_sim_messages(run)
+
+
+def count_model_copies(run: RunSpec) -> int:
+    """Return the peak number of vectors of the model's size in a simulated run."""
     num_idle = _count_idle_workers(run)
-    model_copies = MODEL_COPIES * (len(run.network.workers) + 1 - num_idle) + IDLE_COPIES * num_idle
-    return _estimate_process(run, model_copies) + estimate_sim_messages(run)
+    return MODEL_COPIES * (len(run.network.workers) + 1 - num_idle) + IDLE_COPIES * num_idle
 
 
 def estimate_sim_messages(run: RunSpec) -> int:

@@ -2,13 +2,16 @@
 
 import io
 import os
+import resource
 import sys
 import time
 from collections.abc import Callable
 from contextlib import redirect_stderr, redirect_stdout, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
+
+lazy import torch
 
 from testbed.compute.determinism import enable_determinism
 from testbed.compute.device import check_torch_device
@@ -26,8 +29,22 @@ from testbed.workload.torch_optim.handle import make_optimiser
 
 MIN_DURATION = 0.25
 """Seconds from which a measurement is long enough."""
+TIMING_TIMEOUT = 120.0
+"""Seconds for timing all workloads of an experiment."""
 MAX_STEPS = 64
 MIN_TEST_SAMPLES = 32
+
+
+@dataclass(frozen=True)
+class GpuUsage:
+    """Memory of a process that has trained and evaluated a model on a GPU, in bytes."""
+
+    tensors: int
+    """Peak of the memory that PyTorch has taken from the GPU."""
+    available: int
+    """Memory of the GPU that is free or that PyTorch has taken."""
+    host: int
+    """Peak of the process's resident memory."""
 
 
 @dataclass(frozen=True)
@@ -42,6 +59,16 @@ class WorkloadTiming:
     """Evaluating one model on the whole test set, and on the training sample if that is scored."""
     calibration: float
     """Recomputing one model's batch norm statistics."""
+    gpu: GpuUsage | None = None
+
+
+def identify_workload(run: RunSpec) -> str:
+    """Return a key that omits the settings that sweeps and searches vary with little effect on the time of a step."""
+    workload = replace(run.workload, lr=0.0, momentum=0.0, weight_decay=0.0, partition="iid", flip_labels=0)
+    workload = replace(workload, lr_drops=(), lr_warm_up=0, lr_cosine=None)
+    workload = replace(workload, lr_drop_fractions=(), lr_warm_up_fraction=0.0, lr_cosine_fraction=0.0, limits=None)
+    workload = replace(workload, payload=None, payload_shapes=None, scale=1.0)
+    return repr((workload, run.torch))
 
 
 def time_workload(run: RunSpec, timeout: float) -> WorkloadTiming:
@@ -98,7 +125,16 @@ def _measure(run: RunSpec) -> WorkloadTiming:
         if run.workload.training_metrics:
             evaluation *= 1 + len(objective.training_sample.data.test_labels) / size
         calibration = BN_SAMPLES * _time_per_item(partial(objective.recalibrate, model), BN_BATCH_SIZE, BN_SAMPLES)
-    return WorkloadTiming(setup, step, evaluation, calibration)
+        if run.torch.device == "cpu":
+            return WorkloadTiming(setup, step, evaluation, calibration)
+        evaluate(min(size, EVAL_CHUNK_SIZE))  # the timing may have stopped at a smaller batch
+    return WorkloadTiming(setup, step, evaluation, calibration, _read_gpu_usage())
+
+
+def _read_gpu_usage() -> GpuUsage:
+    free, _ = torch.cuda.mem_get_info()
+    host = 1024 * resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+    return GpuUsage(torch.cuda.max_memory_reserved(), free + torch.cuda.memory_reserved(), host)
 
 
 def _time_per_item(process: Callable[[int], object], count: int, limit: int) -> float:

@@ -113,18 +113,20 @@ network: {preset: star, workers: 2, links: {bandwidth: 100 Mbit/s, rtt: 2 ms}}
 workload: {data: digits, model: ./net.py:build, batch_size: 16, lr: 0.1}
 compute: {step: 50 ms}
 algorithms: [ssgd]
-torch: {device: cuda}
+torch: {device: cuda, processes: 2}
 horizon: {time: 0.3 s, evaluate_every: 0.3 s, target: 90%}
 """
 
 
 @pytest.mark.exhaustive
-def test_vectors_that_do_not_fit_stay_on_the_host(tmp_path: Path) -> None:
+def test_run_that_does_not_fit_is_repeated_alone_and_then_with_vectors_on_the_host(tmp_path: Path) -> None:
     (tmp_path / "net.py").write_text(SMALL_GPU)
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     result = run_command(tmp_path, ["run", "x.yaml", "--engine", "sim"], {"CUDA_VISIBLE_DEVICES": "0"})
     assert result.returncode == 0, result.stderr
-    assert result.stderr.count("with its models and messages in the host's memory") == 1
+    first, second = (line for line in result.stderr.splitlines() if "the GPU's memory ran out" in line)
+    assert "a GPU to itself" in first
+    assert "in the host's memory" in second
     assert "failed" not in result.stderr
     (file,) = tmp_path.glob("results/**/metrics.parquet")
     losses = pd.read_parquet(file).loss
