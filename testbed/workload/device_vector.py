@@ -97,12 +97,16 @@ def _separate(source: torch.Tensor, target: torch.Tensor) -> torch.Tensor:
 class DeviceVector(NDArrayOperatorsMixin):
     """An array with at least one axis, whose values are those of `tensor`."""
 
-    __slots__ = ("dtype", "shape", "tensor")
+    __slots__ = ("_shape", "dtype", "tensor")
 
     def __init__(self, tensor: torch.Tensor) -> None:
         self.tensor = tensor
-        self.shape = tuple(tensor.shape)
+        self._shape = tuple(tensor.shape)
         self.dtype = _to_numpy_dtype(tensor.dtype)
+
+    @property
+    def shape(self) -> tuple[int, ...]:
+        return self._shape
 
     @property
     def ndim(self) -> int:
@@ -181,7 +185,7 @@ class DeviceVector(NDArrayOperatorsMixin):
         if name == "T":
             return _call_on_host(np.transpose, self)
         method = getattr(np.ndarray, name, None)
-        if name.startswith("_") or not callable(method):  # attributes such as `flat` would lose writes
+        if name.startswith("_") or name == "resize" or not callable(method):  # it and `flat` would lose writes
             raise AttributeError(f"a vector on a GPU has no attribute {name!r}")
         return partial(_dispatch, method, self)
 

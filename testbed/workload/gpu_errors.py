@@ -1,4 +1,4 @@
-"""Recognition of the errors that a full GPU causes."""
+"""Recognition of the errors that a full or occupied GPU causes."""
 
 import sys
 
@@ -16,3 +16,10 @@ def is_out_of_gpu_memory(error: BaseException | None) -> bool:
     if isinstance(error, RuntimeError) and any(text in str(error) for text in _ALLOCATION_FAILURES):
         return True
     return is_out_of_gpu_memory(error.__cause__)
+
+
+def is_gpu_occupied(error: BaseException | None) -> bool:
+    """Return whether an error, or one that caused it, says that another process has the GPU in exclusive mode."""
+    if error is None:
+        return False
+    return (isinstance(error, RuntimeError) and "busy or unavailable" in str(error)) or is_gpu_occupied(error.__cause__)

@@ -91,7 +91,8 @@ class Buffers:
         with self.evaluation_mode(), ExitStack() as stack:
             for norm in self.norms:
                 # Without a momentum, every training step would wait for a GPU to read the layer's count of batches.
-                stack.callback(setattr, norm, "momentum", norm.momentum)
+                if next(norm.buffers()).device.type != "cpu":
+                    stack.callback(setattr, norm, "momentum", norm.momentum)
                 norm.reset_running_stats()
                 norm.momentum = None  # cumulative average
                 norm.train()

@@ -131,3 +131,20 @@ def test_run_that_does_not_fit_is_repeated_alone_and_then_with_vectors_on_the_ho
     (file,) = tmp_path.glob("results/**/metrics.parquet")
     losses = pd.read_parquet(file).loss
     assert losses.iloc[-1] < losses.iloc[0]
+
+
+EXCLUSIVE_GPU = SMALL_GPU.replace(
+    'torch.OutOfMemoryError("CUDA out of memory")',
+    'RuntimeError("CUDA error: CUDA-capable device(s) is/are busy or unavailable")',
+)
+
+
+@pytest.mark.exhaustive
+def test_run_on_an_occupied_gpu_is_repeated_alone_and_then_fails(tmp_path: Path) -> None:
+    (tmp_path / "net.py").write_text(EXCLUSIVE_GPU)
+    (tmp_path / "x.yaml").write_text(EXPERIMENT)
+    result = run_command(tmp_path, ["run", "x.yaml", "--engine", "sim"], {"CUDA_VISIBLE_DEVICES": "0"})
+    assert result.returncode == 1
+    (warning,) = (line for line in result.stderr.splitlines() if "will start again" in line)
+    assert "admits only one process" in warning and "a GPU to itself" in warning
+    assert "busy or unavailable" in result.stdout + result.stderr
