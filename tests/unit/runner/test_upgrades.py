@@ -13,7 +13,6 @@ from testbed.runner.reuse.conflicts import ConflictError
 from testbed.runner.tuner.tuning import list_trials
 from tests.support.cli import print_comparison
 from tests.support.edited_project import MINE, Project
-from tests.unit.runner.tuner.test_widening import make_project as make_tuned_project
 
 STAR = {"preset": "star", "workers": 4, "links": {"bandwidth": "10 Mbit/s", "rtt": "20 ms"}}
 TASK = {"data": "digits", "model": "softmax", "batch_size": 32, "lr": 0.1}
@@ -48,6 +47,7 @@ def list_repeated(project: Project) -> set[str]:
 )
 def test_only_affected_runs_are_repeated_and_the_rest_equal_new_ones(workload, algorithms, repeated, tmp_path, caplog):
     project = Project(tmp_path, network=STAR, workload=workload, algorithms=algorithms)
+    project.edit(horizon=project.content["horizon"] | {"time": "1 s"})
     store_former(project, fair=False)
     project.edit(seeds=[1, 2])
     upgraded = project.run()
@@ -84,12 +84,12 @@ def test_former_interval_and_step_are_repeated(tmp_path):
 
 @pytest.mark.slow
 def test_search_that_now_needs_more_trials_is_reported_and_keeps_its_old_winner(tmp_path):
-    project = make_tuned_project(tmp_path, 4)
-    store_former(project, tune={"trials": 7, "lr": {"min": 0.01, "max": 1}})
+    project = Project(tmp_path, algorithms=["ssgd"], tune={"lr": [0.0001, 0.001, 0.5]})
+    store_former(project, tune={"lr": [0.0001, 0.001]})
     assert "although the search lacks trials" in print_comparison(tmp_path, "x.yaml").stderr
     project.run()
-    assert list_repeated(project) == {"a"}
-    assert len(list(project.root.glob("a/superseded/seed1-*/DONE"))) == 1
+    assert list_repeated(project) == {"ssgd"}
+    assert len(list(project.root.glob("ssgd/superseded/seed1-*/DONE"))) == 1
 
 
 @pytest.mark.slow

@@ -56,12 +56,14 @@ def read_trials(project):
         (0.1, {}, 7, 0.1, False),
         (4, {}, 10, 3.83, False),  # 0.562 * (10 / 0.562) ** (2 / 3)
         (0.0025, {}, 10, 0.00261, False),
-        (1e4, {}, 13, 100, True),
         (4, {"lr": {"min": 0.01, "max": 1}}, 7, 0.562, True),
     ],
 )
-def test_only_the_default_range_is_widened_and_at_most_twice(best, tune, count, winner, warns, tmp_path):
-    project = make_project(tmp_path, best, **tune)
+def test_only_the_default_range_is_widened(best, tune, count, winner, warns, tmp_path):
+    assert_search(make_project(tmp_path, best, **tune), count, winner, warns)
+
+
+def assert_search(project, count, winner, warns):
     summary = project.run().analysis.summary
     trials = read_trials(project)
     assert trials["algorithm"].value_counts().to_dict() == {"a": count, "b": count}
@@ -79,9 +81,9 @@ def test_small_search_widens_beyond_its_highest_trial(tmp_path):
     assert 1 < trials["lr"][trials["selected"]].iloc[0] < 16
 
 
-def test_resumed_and_partial_searches_give_the_same_trials(tmp_path):
+def test_range_is_widened_at_most_twice_also_in_resumed_and_partial_searches(tmp_path):
     project = make_project(tmp_path, 1e4)
-    project.run()
+    assert_search(project, count=13, winner=100, warns=True)
     whole = read_trials(project)
     for directory in whole["directory"].iloc[[3, 8, 11, 25]]:
         shutil.rmtree(project.root.parent / directory)
