@@ -94,6 +94,8 @@ def replay(publication: Publication, root: Path, only: Sequence[str] = (), seed:
     published.update(_iter_digests(publication.trajectories, sweep))
     labels = {entry.label for entry in experiment.algorithms}
     published = {key: value for key, value in published.items() if key[0] in labels}
+    if not published:
+        raise UserError(f"{stored.experiment}: the summary has no values for seed {seed}; choose another with --seed")
 
     with TemporaryDirectory(prefix="wan-testbed-replay-") as directory:
         results = Path(directory)

@@ -88,7 +88,7 @@ def test_routine_tests_need_only_the_core_extra():
         if re.search(r"^pytestmark = .*exhaustive", source, re.MULTILINE):
             continue
         for block in source.split("\n\n\n"):
-            modules = others.intersection(re.findall(r"^ *(?:from|import) (\w+)", block, re.MULTILINE))
+            modules = others.intersection(re.findall(r"^ *(?:lazy )?(?:from|import) (\w+)", block, re.MULTILINE))
             # A block that is not a test may serve any test of its file.
             scope = block if "def test_" in block else source
             if modules and not re.search("exhaustive|importorskip", scope):

@@ -91,6 +91,7 @@ class Buffers:
         with self.evaluation_mode(), ExitStack() as stack:
             for norm in self.norms:
                 # Without a momentum, every training step would wait for a GPU to read the layer's count of batches.
+                # On the CPU that read is free, and a model that uses its statistics in training keeps its numbers.
                 if next(norm.buffers()).device.type != "cpu":
                     stack.callback(setattr, norm, "momentum", norm.momentum)
                 norm.reset_running_stats()

@@ -106,9 +106,11 @@ def test_host_waits_once_per_job(workload: Workload, settings: Any) -> None:
 
 def test_evaluation_restores_the_momentum_of_batch_norm() -> None:
     """Without one, each layer reads its count of batches from the device in every step."""
-    buffers = Buffers(norm := torch.nn.BatchNorm1d(1, momentum=0.3))
-    mean, _ = buffers.recompute_statistics(lambda: [norm(torch.full((2, 1), value)) for value in (1.0, 2.0, 6.0)])
-    assert mean.item() == pytest.approx(3)
+    with use_stand_in_gpu():
+        norm = torch.nn.BatchNorm1d(1, momentum=0.3).to("cuda")
+        batches = [torch.full((2, 1), value).to("cuda") for value in (1.0, 2.0, 6.0)]
+        mean, _ = Buffers(norm).recompute_statistics(lambda: list(map(norm, batches)))
+        assert mean.item() == pytest.approx(3)
     assert norm.momentum == 0.3
 
 

@@ -118,6 +118,11 @@ def test_pages_match_their_summaries_and_name_their_versions():
     assert not [page for page in PAGES if "**Not measured:**" in page.read_text()]
 
 
+@pytest.mark.exhaustive
+def test_default_is_current_and_no_study_has_other_settings():
+    assert generate_results.check() == 0
+
+
 def test_version_must_be_in_a_table_of_its_own_summary():
     version = generate_results.load("default").versions[0]
     page = f"Version {version}\n<!-- table: results default -->\n<!-- end -->\n"
