@@ -29,7 +29,7 @@ import numpy as np
 
 from testbed.compute.threads import use_threads
 from testbed.record.output import Origin, attribute_output, get_origin
-from testbed.workload.device_vector import DeviceVector
+from testbed.workload.gpu.device_vector import DeviceVector
 from testbed.workload.objective import Objective
 
 _MFD_CLOEXEC = 1

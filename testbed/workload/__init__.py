@@ -5,5 +5,6 @@ partition/    their division among the workers
 models/       the networks
 steps/        from a user's batch to a loss
 backends/     the calls into PyTorch or NumPy
+gpu/          vectors that stay on a GPU
 torch_optim/  PyTorch's optimisers and schedulers
 """

@@ -9,7 +9,7 @@ import torch
 
 from testbed.api import Vector
 from testbed.workload.backends.pytorch import TorchBackend
-from testbed.workload.device_vector import is_on_device, wrap_tensor
+from testbed.workload.gpu.device_vector import is_on_device, wrap_tensor
 from testbed.workload.optimiser import Optimiser
 from testbed.workload.steps.step import Batch
 from testbed.workload.torch_optim.handle import TorchOptimiser

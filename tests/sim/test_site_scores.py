@@ -93,7 +93,7 @@ def test_every_test_sample_of_a_worker_with_several_files_counts_equally(tmp_pat
 
     for label in ("fedavg", "centralised"):  # `by_worker` weights the files by their training samples
         (results.folder / label / "seed=1" / FILE).unlink()
-    assert 'delete the folders "fedavg" and "centralised"' in get_note(tb.load(results.folder))
+    assert "fedavg and centralised are from an earlier version" in get_note(tb.load(results.folder))
 
 
 @pytest.mark.slow
@@ -178,7 +178,7 @@ def test_only_the_controls_earlier_runs_must_be_repeated(tmp_path):
     (results.folder / "fedavg/seed=1" / FILE).unlink()
     pd.testing.assert_frame_equal(tb.load(results.folder).by_site, results.by_site)
     (results.folder / "local/seed=1" / FILE).unlink()
-    assert 'delete the folder "local"' in get_note(tb.load(results.folder))
+    assert "local are from an earlier version" in get_note(tb.load(results.folder))
 
 
 @pytest.mark.slow

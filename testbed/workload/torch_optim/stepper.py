@@ -13,7 +13,7 @@ from testbed.api import Vector
 from testbed.spec.run import Workload
 from testbed.spec.training import MUON
 from testbed.workload.backends.pytorch import USED_MARK, TorchBackend
-from testbed.workload.device_vector import is_on_device, to_tensor
+from testbed.workload.gpu.device_vector import is_on_device, to_tensor
 from testbed.workload.seeding import seed_global_rngs
 from testbed.workload.steps.lightning_trainer import OptimiserError
 from testbed.workload.torch_optim.bfloat16 import Float32Products, has_slow_products

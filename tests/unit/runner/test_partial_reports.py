@@ -4,7 +4,7 @@ import shlex
 
 import pytest
 
-from docs.generators.published import publish
+from docs.generators.publishing import publish
 from testbed.record.caveat import format_partial_note
 from tests.support.cli import run_cli
 from tests.support.edited_project import Project

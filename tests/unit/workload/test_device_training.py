@@ -9,7 +9,7 @@ import pytest
 import torch
 
 from testbed.spec.run import Workload
-from testbed.workload.device_vector import is_on_device
+from testbed.workload.gpu.device_vector import is_on_device
 from testbed.workload.objective import Objective
 from testbed.workload.optimiser import Optimiser, count_state_values
 from testbed.workload.steps.buffers import Buffers

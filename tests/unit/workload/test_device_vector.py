@@ -8,7 +8,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from testbed.workload.device_vector import copy_to_device, is_on_device
+from testbed.workload.gpu.device_vector import copy_to_device, is_on_device
 from tests.support.gpus import DEVICES, use_gpu
 from tests.support.stand_in_gpu import use_stand_in_gpu
 
@@ -88,7 +88,7 @@ def test_programs_cover_every_statement() -> None:
 
 
 def test_common_operations_do_not_fetch_the_vector(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.delattr("testbed.workload.device_vector._call_on_host")
+    monkeypatch.delattr("testbed.workload.gpu.device_vector._call_on_host")
     with use_stand_in_gpu(), np.errstate(all="ignore"):
         for statement in ON_DEVICE:
             exec(statement, variables := make_variables(0, on_device=True))

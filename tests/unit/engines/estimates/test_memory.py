@@ -38,16 +38,20 @@ def set_machine(monkeypatch):
 @pytest.fixture
 def allocate(monkeypatch):
     """Function that returns the number of processes of each simulated run that starts at once."""
+    indices = []
 
     def schedule(work, create, on_progress, jobs, timeout, wait):
-        indices = [[index] for index in range(min(jobs, len(work)))]
+        indices[:] = [[index] for index in range(min(jobs, len(work)))]
         wait([SimpleNamespace(process_indices=own, grant=own.append) for own in indices])
+
+    def count_processes(run, count, jobs=None):
+        engine.SimEngine(print, jobs=jobs).run([(run, SimpleNamespace(done=True))] * count)
         return list(map(len, indices))
 
     monkeypatch.setattr(engine, "start_server", list)
     monkeypatch.setattr(engine, "wait_for_runs", list)
     monkeypatch.setattr(engine, "schedule_runs", schedule)
-    return lambda run, count, jobs=None: engine.SimEngine(print, jobs=jobs).run([(run, None)] * count)
+    return count_processes
 
 
 def test_estimate_covers_the_measured_peak_of_netmax():
