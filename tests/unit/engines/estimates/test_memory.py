@@ -36,7 +36,7 @@ def set_machine(monkeypatch):
 
 
 @pytest.fixture
-def allocate(monkeypatch):
+def start(monkeypatch):
     """Function that returns the number of processes of each simulated run that starts at once."""
     indices = []
 
@@ -44,14 +44,20 @@ def allocate(monkeypatch):
         indices[:] = [[index] for index in range(min(jobs, len(work)))]
         wait([SimpleNamespace(process_indices=own, grant=own.append) for own in indices])
 
-    def count_processes(run, count, jobs=None):
-        engine.SimEngine(print, jobs=jobs).run([(run, SimpleNamespace(done=True))] * count)
+    def count_processes(runs, jobs=None):
+        engine.SimEngine(print, jobs=jobs).run([(run, SimpleNamespace(done=True)) for run in runs])
         return list(map(len, indices))
 
     monkeypatch.setattr(engine, "start_server", list)
     monkeypatch.setattr(engine, "wait_for_runs", list)
     monkeypatch.setattr(engine, "schedule_runs", schedule)
     return count_processes
+
+
+@pytest.fixture
+def allocate(start):
+    """The same for copies of one run."""
+    return lambda run, count, jobs=None: start([run] * count, jobs)
 
 
 def test_estimate_covers_the_measured_peak_of_netmax():
@@ -83,11 +89,11 @@ def test_estimate_counts_messages_unless_the_target_may_end_the_run():
 
 
 @pytest.mark.parametrize("position", range(3))
-def test_run_with_the_most_messages_limits_the_jobs(set_machine, allocate, caplog, position):
+def test_run_with_the_most_messages_limits_the_jobs(set_machine, start, caplog, position):
     def simulate(rounds, jobs=None):
         runs = [make_ring(1), SMALL]
         runs.insert(position, make_ring(rounds))
-        return len(engine.SimEngine(print, jobs=jobs).run([(run, None) for run in runs]))
+        return len(start(runs, jobs))
 
     set_machine(cores=8, gigabytes=5)
     assert simulate(1) == 3
