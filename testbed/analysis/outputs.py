@@ -7,6 +7,7 @@ import sys
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from logging.handlers import BufferingHandler
+from multiprocessing.pool import Pool
 from pathlib import Path
 
 from testbed.system.resources import count_cpus, estimate_free_memory, get_peak_memory
@@ -48,9 +49,7 @@ class Outputs:
         num_processes = min(len(missing), count_cpus(), estimate_free_memory() // get_peak_memory())
         if num_processes < 2 or sys.platform != "linux":  # macOS's libraries do not survive a fork
             return
-        context = multiprocessing.get_context("fork")
-        failures = (OSError, multiprocessing.TimeoutError)
-        with suppress(*failures), context.Pool(num_processes, _start_process, [missing]) as pool:
+        with suppress(OSError, multiprocessing.TimeoutError), _start_pool(num_processes, missing) as pool:
             results = pool.imap_unordered(_try_to_write, missing)
             for _ in missing:
                 name, paths = results.next(TIMEOUT)
@@ -72,11 +71,22 @@ class Outputs:
         return str(path.relative_to(self.directory))
 
 
+def _start_pool(num_processes: int, writers: Mapping[str, Writer]) -> Pool:
+    # The pool ends its processes with SIGTERM, and then waits for them. A new process would pass that signal to the
+    # handler that it has inherited, so the signal stays pending until the process has restored the default action.
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+    try:
+        return multiprocessing.get_context("fork").Pool(num_processes, _start_process, [writers])
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+
+
 def _start_process(writers: Mapping[str, Writer]) -> None:
     global _writers  # noqa: PLW0603 - a fork passes them on without pickling the results
     _writers = writers
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent handles Ctrl-C
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
 
 
 def _try_to_write(name: str) -> tuple[str, list[Path] | None]:

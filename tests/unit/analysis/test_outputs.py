@@ -2,7 +2,9 @@
 
 import logging
 import os
+import signal
 import sys
+import time
 from functools import partial
 
 import pytest
@@ -80,3 +82,18 @@ def test_part_of_a_dead_process_is_left_to_this_one(tmp_path, monkeypatch):
     outputs = Outputs(tmp_path)
     outputs.write_ahead(dict.fromkeys("ab", partial(os._exit, 1)))
     assert outputs.write("a", partial(write_pid, tmp_path / "a")) == [tmp_path / "a"]
+
+
+@needs_fork
+@pytest.mark.timeout(30)
+def test_process_that_is_still_starting_is_ended_too(tmp_path, monkeypatch):
+    start = module._start_process
+    monkeypatch.setattr(module, "_start_process", lambda writers: (time.sleep(0.5), start(writers)))
+    monkeypatch.setattr(module, "TIMEOUT", 0.1)
+    handler = signal.signal(signal.SIGTERM, lambda *_: None)
+    try:
+        outputs = Outputs(tmp_path)
+        outputs.write_ahead({name: partial(write_pid, tmp_path / name) for name in "ab"})
+    finally:
+        signal.signal(signal.SIGTERM, handler)
+    assert not outputs.parts
