@@ -81,6 +81,23 @@ def _get_bound_name(alias: ast.alias) -> str:
     return alias.asname or alias.name.partition(".")[0]
 
 
+def list_assigned_attributes(value: Definition) -> list[str]:
+    """Return the attributes of a class that its source may not restore: arrays, and those that other code has set."""
+    if not isinstance(value, type):
+        return []
+    assigned = set()
+    for text in list_surrounding_texts(value):
+        with suppress(SyntaxError, ValueError):
+            for node in ast.walk(ast.parse(text)):
+                match node:
+                    case ast.Attribute(ast.Name(value.__name__), attribute, ast.Store()):
+                        assigned.add(attribute)
+    # Running the class's body again would draw other random numbers.
+    assigned.update(name for name, member in vars(value).items() if hasattr(type(member), "__dlpack__"))
+    methods = {function.__name__ for function in _iter_functions(value)}
+    return [name for name in vars(value) if name in assigned - methods - {"__doc__", "__module__"}]
+
+
 def find_source(value: Definition) -> DefinitionSource | None:
     """Return the source of a definition, from a file or a notebook's cell."""
     path = [part for part in value.__qualname__.split(".") if part != "<locals>"]

@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Any
 
 from testbed.usercode.credentials import MIN_MASKED_LENGTH, is_credential
-from testbed.usercode.hidden_globals import EXPRESSION_NAMES, MAX_BYTES, iter_texts
+from testbed.usercode.hidden_globals import EXPRESSION_NAMES, iter_texts
 
 _READERS = frozenset(("environ", "environb", "getenv", "getenvb", "expandvars", "dotenv_values", "getpass", "userdata"))
 """Names through which code reads the environment, a password prompt or Colab's secrets."""
@@ -33,8 +33,6 @@ class GlobalOrigins:
         texts = set(iter_texts(value)) - self._literals
         joined = "\0".join(texts)
         contained = [variable for variable in self._iter_distinctive_variables() if os.environ[variable] in joined]
-        if len(repr(value).encode()) > MAX_BYTES:  # data, for which the environment gave a path or a seed
-            return any(is_credential(variable, os.environ[variable]) for variable in contained)
         if contained:
             return True
         return name in self._derived or any(is_credential(name, text) for text in texts)

@@ -22,6 +22,7 @@ from testbed.usercode.credentials import is_credential
 from testbed.usercode.hidden_globals import select_hidden_globals
 from testbed.usercode.inputs.variables import select_variables
 from testbed.usercode.manifest import Dependencies, Manifest, UserFile, trace_reference
+from testbed.usercode.objects.loading import find_objects
 from testbed.usercode.observation import note_inputs
 from testbed.usercode.reference import Reference
 from testbed.usercode.search import find_spec, is_library, is_library_path, pin_packages
@@ -77,11 +78,18 @@ def pack(run: RunSpec) -> list[CodeBundle]:
         if role == DATA and dependencies.entry_points:
             paths.update(_list_small_data(name, dependencies.entry_points[0]))
             inputs += _list_data_files(name)
+        objects = find_objects(reference.file)
+        if objects and objects.stat().st_size <= MAX_INPUT_BYTES:
+            paths.add(objects)
         if paths:
             bundle = _make_bundle(name, str(reference.file or ""), paths, dependencies.packages)
             required = [str(file.path) for file in dependencies.files if file.path not in paths and _is_required(file)]
+            unsent = _list_unsent(paths, inputs)
+            if objects and objects not in paths:
+                required.append(str(objects))
+                unsent += [str(objects.parent), str(objects)]  # the latter, if this mirror also has sent objects
             variables = {**_select_settings(role, name), **bundle.variables}
-            bundles.append(replace(bundle, unsent=_list_unsent(paths, inputs), required=required, variables=variables))
+            bundles.append(replace(bundle, unsent=unsent, required=required, variables=variables))
     if path := run.workload.checkpoint:
         bundles.append(_make_bundle(path, path, {Path(path)}, {}))
     return [replace(bundle, dirname=_name_mirror(bundle, bundles)) for bundle in bundles]
@@ -209,5 +217,7 @@ def _activate(bundle: CodeBundle) -> str:
     entry_point = mirror.locate(bundle.path)
     if entry_point.suffix == ".py":
         inputs = [mirror.locate(path) for path in bundle.contents if not path.endswith(".py")]
-        note_inputs(entry_point, inputs)  # workers run no smoke test
+        # The source has the digest of its objects, whose pickle varies.
+        objects = find_objects(entry_point)
+        note_inputs(entry_point, [path for path in inputs if path != objects])  # workers run no smoke test
     return str(entry_point) + bundle.name.removeprefix(bundle.path)

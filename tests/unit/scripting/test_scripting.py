@@ -4,6 +4,7 @@ import importlib
 import inspect
 import subprocess
 import sys
+import threading
 from dataclasses import astuple
 from pathlib import Path
 from textwrap import dedent
@@ -109,11 +110,9 @@ def test_exports_function_with_callees(script: ModuleType) -> None:
 
 
 def test_rejects_unexportable_values(script: ModuleType) -> None:
-    script.FACTOR = np.ones(2)
-    with pytest.raises(tb.UserError, match="scaled uses the global FACTOR of type ndarray, which cannot be exported"):
+    script.FACTOR = threading.Lock()
+    with pytest.raises(tb.UserError, match="scaled uses FACTOR, an object of type lock that cannot be sent"):
         export_definition(script.LocalAverage)
-    with pytest.raises(tb.UserError, match="a lambda cannot be used in an experiment"):
-        export_definition(lambda: None)
     with pytest.raises(tb.UserError, match="Settings is not a subclass of"):
         export_definition(script.Settings)
 
