@@ -18,7 +18,7 @@ def cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def test_only_changed_objects_repeat_runs_after_a_restart(tmp_path: Path, cache: Path) -> None:
-    run_in_new_kernel(tmp_path, "assert run('sim') == ['shrink', 'ssgd']", "check_weights('sim')")
+    run_in_new_kernel(tmp_path, "assert run('sim') == ['shrink', 'ssgd']", "check_weights()")
     results = tmp_path / "results/objects-sim"
     files = [path for path in results.rglob("*") if path.is_file()]
     assert [path for path in files if b"PRIVATE-oslo" in path.read_bytes() or path.suffix == ".pickle"] == []
@@ -32,8 +32,8 @@ def test_only_changed_objects_repeat_runs_after_a_restart(tmp_path: Path, cache:
     run_in_new_kernel(
         tmp_path,
         "assert run('sim') == []",
-        "factor[0] = 0.25\nassert run('sim') == ['shrink']\ncheck_weights('sim')",
-        "model.layer.weight.data[0, 0] += 1\nassert run('sim') == ['shrink', 'ssgd']\ncheck_weights('sim')",
+        "factor[0] = 0.25\nassert run('sim') == ['shrink']\ncheck_weights()",
+        "model.layer.weight.data[0, 0] += 1\nassert run('sim') == ['shrink', 'ssgd']\ncheck_weights()",
         "inputs[17, 1] += 1\nassert run('sim') == ['shrink', 'ssgd']",
     )
 

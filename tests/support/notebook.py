@@ -56,22 +56,22 @@ def loss(outputs, targets):
     """
 class Shrink(tb.Algorithm):
     async def worker(self, node):
-        await node.train(node.initial_model(), 2)
         if node.rank == 0:
             node.snapshot(node.initial_model() * factor, 1)
-        await node.recv("never")
+        while True:
+            await node.train(node.initial_model(), 2)
 """,
     """
 from pathlib import Path
 
-def run(engine, name="objects", cluster="", **sections):
+def run(engine, cluster="", **sections):
     "Run the experiment, and return the algorithms that had to run."
     def list_finished():
-        return {(path, path.stat().st_mtime_ns) for path in Path("results").glob(f"{name}-{engine}/*/seed=*/DONE")}
+        return {(path, path.stat().st_mtime_ns) for path in Path("results").glob("objects*/*/seed=*/DONE")}
 
     before = list_finished()
     experiment = {
-        "name": name,
+        "name": "objects",
         "network": {"preset": "star", "workers": 2, "links": {"bandwidth": "10 Mbit/s", "delay": "5 ms"}},
         "workload": {"data": data, "model": model, "loss": loss, "batch_size": 8, "lr": 0.1, "save_model": True},
         "compute": {"step": "20 ms"},
@@ -82,9 +82,10 @@ def run(engine, name="objects", cluster="", **sections):
     tb.run(experiment | sections, engine=engine, cluster=cluster, progress=False)
     return sorted({path.parts[2] for path, _ in list_finished() - before})
 
-def check_weights(engine):
+def check_weights():
     for seed in (1, 2):
-        saved = torch.load(f"results/objects-{engine}/shrink/seed={seed}/final_model.pt")
+        (path,) = Path("results").glob(f"objects*/shrink/seed={seed}/final_model.pt")
+        saved = torch.load(path)
         assert torch.equal(saved["layer.weight"], model.layer.weight * float(factor[0]))
 """,
 ]

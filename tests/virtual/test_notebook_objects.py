@@ -12,4 +12,4 @@ def test_every_seed_starts_from_the_module(kernel: Path, tmp_path: Path, monkeyp
 
     monkeypatch.setenv("TESTBED_KERNEL", str(kernel))
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
-    run_in_new_kernel(tmp_path, "assert run('virtual', algorithms=[Shrink]) == ['shrink']", "check_weights('virtual')")
+    run_in_new_kernel(tmp_path, "assert run('virtual', algorithms=[Shrink]) == ['shrink']", "check_weights()")

@@ -4,6 +4,7 @@ import mmap
 import pickle
 import re
 from collections.abc import Mapping
+from functools import reduce
 from pathlib import Path
 from typing import Any
 
@@ -39,7 +40,8 @@ def open_objects(digest: str, namespace: Mapping[str, Any]) -> pickle.Unpickler:
 
     class Reader(pickle.Unpickler):
         def persistent_load(self, name: str) -> Any:
-            return namespace[name]
+            outer, *members = name.split(".")
+            return reduce(getattr, members, namespace[outer])
 
     with path.open("rb") as file:
         return Reader(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ))

@@ -44,7 +44,7 @@ class ObjectPickler(cloudpickle.Pickler):  # type: ignore[misc]
             return None
         if value not in self.definitions:
             self.definitions[value] = self._is_exported(value)
-        return value.__name__ if self.definitions[value] else None
+        return value.__qualname__ if self.definitions[value] else None
 
     def reducer_override(self, value: Any) -> Any:
         if isinstance(value, ModuleType):
@@ -68,6 +68,8 @@ class ObjectPickler(cloudpickle.Pickler):  # type: ignore[misc]
         """Return the reduction of one of PyTorch's objects, or None if its own is right."""
         if isinstance(value, torch.Tensor):
             self.tensor_ids.add(id(value))
+            if value._backward_hooks or value._post_accumulate_grad_hooks:  # no public name reveals them
+                raise pickle.PicklingError("a copy of a tensor would lose its gradient hook")
             if type(value) is torch.Tensor and is_dense(value):
                 # PyTorch would pickle a copy of the whole storage for each view, such as each row of a dataset.
                 plain = value.resolve_conj().resolve_neg()

@@ -3,6 +3,7 @@
 import os
 import pickle
 import sys
+from dataclasses import replace
 from itertools import count
 from pathlib import Path
 from textwrap import dedent
@@ -13,13 +14,15 @@ import pytest
 import torch
 
 from testbed.errors import UserError
-from testbed.scripting.experiment import build_document
+from testbed.runner.cluster import code_bundle
+from testbed.scripting.experiment import build_document, parse_experiment
 from testbed.usercode.loader import load_function
 from testbed.usercode.manifest import Manifest
 from testbed.usercode.objects.loading import find_objects
 from testbed.usercode.reference import Reference
 from testbed.workload.datasets.registry import get_dataset_info
 from testbed.workload.models.registry import build_model
+from tests.unit.scripting.test_scripting import SECTIONS
 
 IMPORTS = """
 import copy, collections, dataclasses, functools, threading
@@ -185,6 +188,12 @@ def test_globals_keep_their_classes_and_what_they_share(start):
     assert load_function(export(data=names["load"])["data"])() == (True, True, 5, names["Rows"].noise.tolist())
 
 
+def test_nested_class_is_that_of_the_source(start):
+    code = "class Outer:\n    class Inner:\n        def get(self): return Outer\nvalue = Outer.Inner()"
+    inner = load_function(export_value(start, code))()
+    assert type(inner) is inner.get().Inner
+
+
 def test_objects_of_two_versions_of_a_class_keep_their_own(start):
     code = "class Step:\n    def get(self): return {}\n{} = Step()\n"
     reference = export_value(start, code.format(1, "old") + code.format(2, "new") + "value = old, new")
@@ -243,6 +252,7 @@ def test_settings_are_not_taken_for_data(data):
         ("other = lambda x, y, p=value.layer.bias: p.sum()", "loss", "with the parameters of workload.model"),
         ("other = torch.optim.SGD(value.parameters())", "optimizer", "pass its class as optimizer"),
         ("@functools.cache\ndef f(): ...\ndef other():\n    return f()", "data", "other uses f, an object of type"),
+        ("other = nn.Linear(1, 1)\nother.bias.register_hook(abs)", "loss", "would lose its gradient hook"),
         ("other = object()", "loss", "cannot be used in an experiment"),
     ],
 )
@@ -273,3 +283,19 @@ def test_unused_objects_expire_and_are_stored_again(start):
         load_function(old)
     assert export_value(start, "value = np.ones(1)") == old
     assert load_function(old)().shape == (1,)
+
+
+def test_worker_needs_its_own_copy_of_large_objects(start, monkeypatch):
+    model = start("model = nn.Sequential(nn.Flatten(), nn.Linear(64, 10))")["model"]
+    (run,) = parse_experiment({"name": "x", **SECTIONS}, "sim").runs
+    run = replace(run, workload=replace(run.workload, **export(model=model)))
+    monkeypatch.setattr(code_bundle, "MAX_INPUT_BYTES", 1000)
+    bundles = code_bundle.pack(run)
+    assert [Path(name).suffix for bundle in bundles for name in bundle.files] == [".py"]
+
+    mirrored = code_bundle.unpack(run, bundles).workload.model  # as with a shared home directory
+    assert mirrored != run.workload.model
+    assert torch.equal(build(mirrored)[1].weight, model[1].weight)
+    get_objects(run.workload.model).unlink()
+    with pytest.raises(UserError, match=r"model_object reads .*pickle, which is not uploaded; copy it"):
+        code_bundle.unpack(run, bundles)
