@@ -31,14 +31,14 @@ _CLASS_METADATA = (
 def hash_objects(values: Iterable[Any], is_exported: Callable[[Any], bool]) -> str:
     """Return the digest of objects. Of their exported classes and functions, it covers only the names."""
     digest = hashlib.sha256(_FORMAT)
-    hasher = _Hasher(digest.update, is_exported)
+    hasher = _ContentHasher(digest.update, is_exported)
     hasher.fast = True  # it numbers the shared objects itself
     for value in values:
         hasher.dump(value)
     return digest.hexdigest()[:32]
 
 
-class _Hasher(ObjectPickler):
+class _ContentHasher(ObjectPickler):
     """Pickler whose output is the same for equal objects, but cannot be loaded."""
 
     def __init__(self, write: Callable[[Any], object], is_exported: Callable[[Any], bool]) -> None:
@@ -81,7 +81,7 @@ class _Hasher(ObjectPickler):
 
 def _hash_tensor(tensor: torch.Tensor) -> bytes:
     digest = hashlib.sha256()
-    rows = torch.atleast_1d(tensor.detach().as_subclass(torch.Tensor))
+    rows = tensor.detach().as_subclass(torch.Tensor).reshape(tensor.shape or (1,))
     for chunk in rows.split(max(1, _CHUNK_SIZE // max(1, rows.shape[1:].numel()))):
         copy = torch.empty(chunk.shape, dtype=chunk.dtype, device="cpu").copy_(chunk)
         digest.update(copy.view(-1).view(torch.uint8).numpy().data)

@@ -38,13 +38,13 @@ def open_objects(digest: str, namespace: Mapping[str, Any]) -> pickle.Unpickler:
     if not path.is_file():
         raise LookupError("the objects that this code uses are not in the cache; run the experiment from Python")
 
-    class Reader(pickle.Unpickler):
+    class ObjectReader(pickle.Unpickler):
         def persistent_load(self, name: str) -> Any:
             outer, *members = name.split(".")
             return reduce(getattr, members, namespace[outer])
 
     with path.open("rb") as file:
-        return Reader(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ))
+        return ObjectReader(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ))
 
 
 def rebuild_storage(content: Any) -> torch.UntypedStorage:

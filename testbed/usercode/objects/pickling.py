@@ -9,7 +9,7 @@ from collections import OrderedDict
 from collections.abc import Callable
 from functools import cache
 from types import FunctionType, LazyImportType, ModuleType, SimpleNamespace
-from typing import Any
+from typing import Any, cast
 
 import cloudpickle
 import numpy as np
@@ -34,7 +34,8 @@ class ObjectPickler(cloudpickle.Pickler):  # type: ignore[misc]
         self.definitions: dict[Any, bool] = {}
         """The classes and functions that were met, and whether each is exported."""
         self.modules: set[str] = set()
-        self.tensor_ids: set[int] = set()
+        self.parameters: dict[int, Any] = {}
+        """The trainable tensors, by ID."""
         self._is_exported = is_exported
         self._hook_tables: set[int] = set()
         self._hook_keys: dict[int, int] = {}
@@ -55,8 +56,8 @@ class ObjectPickler(cloudpickle.Pickler):  # type: ignore[misc]
             return operator.getitem, ([value.resolve()], 0)
         if isinstance(value, _CachedFunction) and value.__module__ == "__main__":
             raise pickle.PicklingError("a cached function is pickled only by name")
-        if isinstance(value, np.memmap) and isinstance(value.base, mmap.mmap) and value.mode != "c":
-            # A whole file may exceed the memory. Writes stay private, because all runs share the file.
+        if _maps_whole_file(value):
+            # The file may exceed the memory. Writes stay private, because all runs share it.
             order = "F" if value.flags.fnc else "C"
             mode = "r" if value.mode == "r" else "c"
             return np.memmap, (value.filename, value.dtype, mode, value.offset, value.shape, order)
@@ -67,7 +68,8 @@ class ObjectPickler(cloudpickle.Pickler):  # type: ignore[misc]
     def _reduce_torch_object(self, value: Any) -> Any:
         """Return the reduction of one of PyTorch's objects, or None if its own is right."""
         if isinstance(value, torch.Tensor):
-            self.tensor_ids.add(id(value))
+            if value.requires_grad:
+                self.parameters[id(value)] = value
             if value._backward_hooks or value._post_accumulate_grad_hooks:  # no public name reveals them
                 raise pickle.PicklingError("a copy of a tensor would lose its gradient hook")
             if type(value) is torch.Tensor and is_dense(value):
@@ -97,6 +99,13 @@ class ObjectPickler(cloudpickle.Pickler):  # type: ignore[misc]
     def _renumber_hook(self, key: int) -> int:
         """Return a negative key. Each process numbers its hooks from 0, so a new hook would replace a pickled one."""
         return self._hook_keys.setdefault(key, -1 - len(self._hook_keys))
+
+
+def _maps_whole_file(value: Any) -> bool:
+    """Return whether an array can be mapped again. A slice has the wrong offset, and a private map may differ."""
+    if not isinstance(value, np.memmap):
+        return False
+    return value.mode != "c" and isinstance(cast(object, value.base), mmap.mmap)
 
 
 def is_dense(tensor: torch.Tensor) -> bool:

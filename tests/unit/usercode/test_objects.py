@@ -262,6 +262,12 @@ def test_refusals(start, code, key, message):
         export(model=names["value"], **{key: names["other"]})
 
 
+def test_refuses_a_loss_that_uses_the_module_of_a_factory(start):
+    names = start(NET + "def build():\n    return value\ndef loss():\n    return value.layer.bias.sum()")
+    with pytest.raises(UserError, match="loss uses value, an object of type Net with the parameters of"):
+        export(loss=names["loss"], model=names["build"])
+
+
 def test_copy_of_the_model_and_its_frozen_layers_may_be_used(start):
     code = """
 teacher = copy.deepcopy(value)
