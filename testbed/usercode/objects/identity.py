@@ -82,7 +82,7 @@ class _ContentHasher(ObjectPickler):
 def _hash_tensor(tensor: torch.Tensor) -> bytes:
     digest = hashlib.sha256()
     rows = tensor.detach().as_subclass(torch.Tensor).reshape(tensor.shape or (1,))
-    for chunk in rows.split(max(1, _CHUNK_SIZE // max(1, rows.shape[1:].numel()))):
+    for chunk in torch.split(rows, max(1, _CHUNK_SIZE // max(1, rows.shape[1:].numel()))):
         copy = torch.empty(chunk.shape, dtype=chunk.dtype, device="cpu").copy_(chunk)
         digest.update(copy.view(-1).view(torch.uint8).numpy().data)
     return digest.digest()
