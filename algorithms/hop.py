@@ -117,4 +117,10 @@ class Hop(Algorithm[Hyper]):
         return weighted_mean([x, *(message.vector for message in messages)], [self.hyper.staleness + 1, *weights])
 
     def get_traits(self) -> Traits:
-        return replace(PLAIN_SGD, scored_model="replicas", graph=self.hyper.graph_name, needs_lr_agreement=False)
+        return replace(
+            PLAIN_SGD,
+            scored_model="replicas",
+            graph=self.hyper.graph_name,
+            has_common_rounds=not self.hyper.skip,
+            needs_lr_agreement=False,
+        )

@@ -47,7 +47,7 @@ def sample_workers(node: Node, count: int, *, avoid_lost: bool) -> list[str]:
     if len(pool) < count:
         chosen = {*pool, *[name for name in node.workers if not node.is_alive(name)][: count - len(pool)]}
         return [name for name in node.workers if name in chosen]
-    return [pool[index] for index in sorted(node.rng.choice(len(pool), count, replace=False).tolist())]
+    return [pool[index] for index in sorted(node.selection_rng.choice(len(pool), count, replace=False).tolist())]
 
 
 @dataclass

@@ -18,6 +18,7 @@ class RngStream(IntEnum):
     VALIDATION = 7
     STEP = 8
     FAILURES = 9
+    CLIENTS = 10
     EVALUATION = 20
 
 

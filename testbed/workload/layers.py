@@ -152,8 +152,8 @@ def _store_layers(workload: Workload, path: Path) -> None:
         else:
             info = resolve_task(workload)
             reader = BatchReader(workload, info, None if info.check() else load_dataset(workload.data))
-            sample = reader.read_sample()
             backend = TorchBackend.from_workload(replace(workload, checkpoint=""), info, reader)
+            sample = reader.read_sample()
 
             def forward() -> object:
                 result = backend.forward(*sample)

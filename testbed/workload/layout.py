@@ -12,7 +12,6 @@ from contextlib import suppress
 from functools import partial
 from operator import attrgetter
 from pathlib import Path
-from typing import Any
 
 from testbed.api import Tensor
 from testbed.paths import get_cache_dir
@@ -118,17 +117,19 @@ def _compute_layout(model: str, data: str, path: Path) -> None:
 
     info = get_dataset_info(data)
 
-    def read_sample() -> tuple[Any, Any]:
-        return BatchReader(Workload(data, model, 2, lr=0.1), info, load_dataset(data)).read_sample()
+    workload = Workload(data, model, 2, lr=0.1)
+
+    def open_reader() -> BatchReader:
+        return BatchReader(workload, info, load_dataset(data))
 
     with observe(), seed_global_rngs(0):
         if info.lazy and is_user_code(model):
-            read_sample()  # calls the loader, which may set a global for the factory
+            open_reader().read_sample()  # calls the loader, which may set a global for the factory
         net = build_model(model, info)
         prepare_precision(net)
         check_parameters(model, net)
         if any(map(is_lazy, net.parameters())):
-            net = TorchBackend(model, info, 0, sample=read_sample()).module
+            net = TorchBackend.from_workload(workload, info, open_reader()).module
     store_layout(model, {name: tuple(p.shape) for name, p in net.named_parameters() if p.requires_grad}, path)
 
 

@@ -120,12 +120,6 @@ def norm_in_eval_mode():
     return net
 
 
-def norm_without_gradients():
-    net = pretrained()
-    net[1].requires_grad_(False)
-    return net
-
-
 def norm_kept_by_train():
     net = pretrained()
     net[1].train = lambda mode=True: nn.Module.train(net[1], False)

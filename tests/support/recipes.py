@@ -36,11 +36,9 @@ class Recipe:
         return cls(horizons[seed % 4], schedules[seed % 3], hyper, choose(["iid", {"quantity": 1.0}, {"classes": 3}]))
 
     def to_sections(self, algorithm="fedavg"):
-        # If all workers take equal steps, a distant one finds the schedule advanced by those that have finished.
-        is_uniform = self.hyper["fraction"] == 1 and (self.partition == "iid" or "local_steps" in self.hyper)
         workload = {"data": "digits", "model": "softmax", "batch_size": BATCH_SIZE, "lr": LR}
         return {
-            "network": STAR if is_uniform else NETWORK,
+            "network": NETWORK,
             "workload": {**workload, "partition": self.partition, **self.schedule},
             "compute": {"step": "20 ms"},
             "algorithms": [{algorithm: self.hyper}],

@@ -24,7 +24,7 @@ from testbed.usercode.confinement.execution import call_confined
 from testbed.usercode.workload_calls import call_with_timeout
 from testbed.usercode.workload_process import stop_child
 from testbed.workload.datasets.registry import get_dataset_info, list_workload_code
-from testbed.workload.objective import BN_BATCH_SIZE, BN_SAMPLES, Objective
+from testbed.workload.objective import BN_SAMPLES, Objective
 from testbed.workload.torch_optim.handle import make_optimiser
 
 MIN_DURATION = 0.25
@@ -124,7 +124,7 @@ def _measure(run: RunSpec) -> WorkloadTiming:
         evaluation = size * _time_per_item(evaluate, MIN_TEST_SAMPLES, min(size, EVAL_CHUNK_SIZE))
         if run.workload.training_metrics:
             evaluation *= 1 + len(objective.training_sample.data.test_labels) / size
-        calibration = BN_SAMPLES * _time_per_item(partial(objective.recalibrate, model), BN_BATCH_SIZE, BN_SAMPLES)
+        calibration = BN_SAMPLES * _time_per_item(partial(objective.recalibrate, model), BN_SAMPLES // 10, BN_SAMPLES)
         if run.torch.device == "cpu":
             return WorkloadTiming(setup, step, evaluation, calibration)
         evaluate(min(size, EVAL_CHUNK_SIZE))  # the timing may have stopped at a smaller batch

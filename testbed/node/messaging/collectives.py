@@ -1,4 +1,7 @@
-"""Transport-independent collective operations, built on point-to-point messages."""
+"""Transport-independent collective operations, built on point-to-point messages.
+
+Each copies its vector and its position in the schedule when it is called. Its task may start only after further steps.
+"""
 
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping, Sequence
@@ -8,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from testbed.api import Message, Vector, count_quantised_bytes, dequantise, quantise, split_evenly
-from testbed.node.learning_rate import SAMPLES, LearningRate
+from testbed.node.learning_rate import SAMPLES, LearningRate, Proposal
 from testbed.node.messaging.ring import Ring, Step
 from testbed.node.payload import Payload
 from testbed.node.processing_time import MessageProcessor
@@ -71,12 +74,18 @@ class CollectivesMixin:
     def mix(
         self, weights: Mapping[str, float], tag: str, vector: Vector, *, version: int = 0, deadline: float | None = None
     ) -> Coroutine[Any, Any, Vector]:
-        return self._execute(partial(self._mix, dict(weights), tag, vector.copy(), version), tag, deadline)
+        proposal = self._lr.propose_to_neighbours()
+        return self._execute(partial(self._mix, dict(weights), tag, vector.copy(), version, proposal), tag, deadline)
 
-    async def _mix(self, weights: dict[str, float], tag: str, vector: Vector, version: int) -> Vector:
+    async def _mix(
+        self, weights: dict[str, float], tag: str, vector: Vector, version: int, proposal: Proposal | None
+    ) -> Vector:
         tag, mixed = f"{tag}\0mix", vector.copy()
-        sends = [self.broadcast(list(weights), tag, vector, version=version)] if weights else []
+        meta = None if proposal is None else {SAMPLES: proposal.value}
+        sends = [self.broadcast(list(weights), tag, vector, version=version, meta=meta)] if weights else []
         received = await self._send_and_receive(sends, [self.recv(tag, peer, version=version) for peer in weights])
+        if proposal is not None:
+            self._lr.mix(proposal, [message.meta[SAMPLES] for message in received], list(weights.values()))
         for weight, other in zip(weights.values(), received, strict=True):
             mixed += np.float32(weight) * (other.vector - vector)  # differences, as 3 * (1/3) != 1 in float32
         return mixed
@@ -86,11 +95,15 @@ class CollectivesMixin:
     def reduce_scatter(
         self, group: Sequence[str], tag: str, vector: Vector, *, deadline: float | None = None
     ) -> Coroutine[Any, Any, Vector]:
-        return self._execute(partial(self._reduce_scatter, group, tag, vector.copy()), tag, deadline)
+        return self._execute(
+            partial(self._reduce_scatter, group, tag, vector.copy(), self._lr.propose()), tag, deadline
+        )
 
-    async def _reduce_scatter(self, group: Sequence[str], tag: str, vector: Vector) -> Vector:
+    async def _reduce_scatter(
+        self, group: Sequence[str], tag: str, vector: Vector, proposal: Proposal | None
+    ) -> Vector:
         shard, steps = _plan_scatter(tag, vector, self._get_index(group), len(group))
-        (total,) = await self._ring.circulate(group, steps, shard, None, keep=1)
+        (total,) = await self._ring.circulate(group, steps, shard, None, 1, proposal)
         return total
 
     def all_gather(
@@ -102,14 +115,20 @@ class CollectivesMixin:
         deadline: float | None = None,
         payload_bytes: int | None = None,
     ) -> Coroutine[Any, Any, Vector]:
-        return self._execute(partial(self._all_gather, group, tag, part.copy(), payload_bytes), tag, deadline)
+        operation = partial(self._all_gather, group, tag, part.copy(), payload_bytes, self._lr.propose())
+        return self._execute(operation, tag, deadline)
 
-    async def _all_gather(self, group: Sequence[str], tag: str, part: Vector, nbytes: int | None) -> Vector:
-        return np.concatenate(await self._gather_parts(group, tag, part, nbytes))
+    async def _all_gather(
+        self, group: Sequence[str], tag: str, part: Vector, nbytes: int | None, proposal: Proposal | None
+    ) -> Vector:
+        return np.concatenate(await self._gather_parts(group, tag, part, nbytes, proposal))
 
-    async def _gather_parts(self, group: Sequence[str], tag: str, part: Vector, nbytes: int | None) -> list[Vector]:
+    async def _gather_parts(
+        self, group: Sequence[str], tag: str, part: Vector, nbytes: int | None, proposal: Proposal | None
+    ) -> list[Vector]:
         index, size = self._get_index(group), len(group)
-        return _sort_gathered(await self._ring.circulate(group, _plan_gather(tag, size), part, nbytes, size), index)
+        parts = await self._ring.circulate(group, _plan_gather(tag, size), part, nbytes, size, proposal)
+        return _sort_gathered(parts, index)
 
     # All-to-all
 
@@ -123,21 +142,22 @@ class CollectivesMixin:
         payload_bytes: int | None = None,
     ) -> Coroutine[Any, Any, list[Vector]]:
         copies = [part.copy() for part in parts]
-        return self._execute(partial(self._all_to_all, group, tag, copies, payload_bytes), tag, deadline)
+        operation = partial(self._all_to_all, group, tag, copies, payload_bytes, self._lr.propose())
+        return self._execute(operation, tag, deadline)
 
     async def _all_to_all(
-        self, group: Sequence[str], tag: str, parts: Sequence[Vector], nbytes: int | None
+        self, group: Sequence[str], tag: str, parts: Sequence[Vector], nbytes: int | None, proposal: Proposal | None
     ) -> list[Vector]:
         index, size = self._get_index(group), len(group)
         if len(parts) != size:
             raise ValueError(f"expected {size} parts, one per group member, got {len(parts)}")
-        tag, samples = tag + ALL_TO_ALL_TAG, self._lr.propose()
-        meta = None if samples is None else {SAMPLES: samples}
+        tag += ALL_TO_ALL_TAG
+        meta = None if proposal is None else {SAMPLES: proposal.value}
         peers = [(index + step) % size for step in range(1, size)]  # each node starts with a different peer
         sends = [self.send(group[peer], tag, parts[peer], meta=meta, payload_bytes=nbytes) for peer in peers]
         received = await self._send_and_receive(sends, [self.recv(tag, group[peer]) for peer in peers])
-        if samples is not None:
-            self._lr.agree(max([samples, *(message.meta[SAMPLES] for message in received)]))
+        if proposal is not None:
+            self._lr.agree(proposal, [proposal.value, *(message.meta[SAMPLES] for message in received)])
         by_index = {peer: message.vector for peer, message in zip(peers, received, strict=True)} | {index: parts[index]}
         return [by_index[i] for i in range(size)]
 
@@ -155,20 +175,22 @@ class CollectivesMixin:
     ) -> Coroutine[Any, Any, Vector]:
         vector = vector.copy()
         nbytes = payload_bytes if self._payload.has_shapes else None
-        if bits is None:
-            return self._execute(partial(self._all_reduce, group, tag, vector, nbytes), tag, deadline)
-        return self._execute(partial(self._quantised_all_reduce, group, tag, vector, bits, nbytes), tag, deadline)
+        reduce = self._all_reduce if bits is None else partial(self._quantised_all_reduce, bits)
+        return self._execute(partial(reduce, group, tag, vector, nbytes, self._lr.propose()), tag, deadline)
 
-    async def _all_reduce(self, group: Sequence[str], tag: str, vector: Vector, payload_bytes: int | None) -> Vector:
+    async def _all_reduce(
+        self, group: Sequence[str], tag: str, vector: Vector, payload_bytes: int | None, proposal: Proposal | None
+    ) -> Vector:
         index, size = self._get_index(group), len(group)
         nbytes = None if payload_bytes is None else round(payload_bytes / size)
         shard, steps = _plan_scatter(tag, vector, index, size)
-        sums = await self._ring.circulate(group, steps + _plan_gather(tag, size), shard, nbytes, size)
+        sums = await self._ring.circulate(group, steps + _plan_gather(tag, size), shard, nbytes, size, proposal)
         return np.concatenate(_sort_gathered(sums, index))
 
     async def _quantised_all_reduce(
-        self, group: Sequence[str], tag: str, vector: Vector, bits: int, payload_bytes: int | None
-    ) -> Vector:
+        self, bits: int, group: Sequence[str], tag: str, vector: Vector, payload_bytes: int | None,
+        proposal: Proposal | None,
+    ) -> Vector:  # fmt: skip
         index, chunks = self._get_index(group), split_evenly(len(vector), len(group))
         sizes = [chunk.stop - chunk.start for chunk in chunks]
         total = np.zeros(sizes[index], np.float32)
@@ -178,10 +200,10 @@ class CollectivesMixin:
         nbytes = count_quantised_bytes(part_length, bits)
         await self._processor.compress("quantisation", itemsize * length)
         encoded = [quantise(vector[chunk], bits) for chunk in chunks]
-        for message in await self._all_to_all(group, tag, encoded, nbytes):
+        for message in await self._all_to_all(group, tag, encoded, nbytes, proposal):
             total += dequantise(message, len(total), bits)
         await self._processor.compress("quantisation", itemsize * part_length)
-        sums = await self._gather_parts(group, tag, quantise(total, bits), nbytes)
+        sums = await self._gather_parts(group, tag, quantise(total, bits), nbytes, proposal)
         return np.concatenate([dequantise(message, size, bits) for message, size in zip(sums, sizes, strict=True)])
 
 

@@ -4,7 +4,7 @@ In each step, every member sends one shard to its successor. The member at which
 (see `ring_plan`), and the others forward each piece as soon as it arrives. Splitting changes neither the
 order of summation nor the number of bytes, apart from headers. The version of a message is its step. The first piece of
 a split shard announces the number of pieces and the length of the shard in its metadata. If members
-agree on the learning rate, the first piece of every shard also has the highest sample count that the sender has seen.
+agree on the learning rate, the first piece of every shard also passes one member's proposal on around the ring.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ import numpy as np
 
 from testbed.api import Message, Vector, split_evenly
 from testbed.network.link_state import LinkStates
-from testbed.node.learning_rate import SAMPLES, LearningRate
+from testbed.node.learning_rate import SAMPLES, LearningRate, Proposal
 from testbed.node.messaging.ring_plan import (
     MIN_PIPELINED_BYTES,
     SHORT_SHARD_QUEUES,
@@ -143,8 +143,9 @@ class Ring:
         return self._link_states.advance(self.node.now())
 
     async def circulate(
-        self, group: Sequence[str], steps: Sequence[Step], shard: Vector, payload_bytes: int | None, keep: int
-    ) -> list[Vector]:
+        self, group: Sequence[str], steps: Sequence[Step], shard: Vector, payload_bytes: int | None, keep: int,
+        proposal: Proposal | None,
+    ) -> list[Vector]:  # fmt: skip
         """Send `shard` in the first step, and the result of the previous step in every other.
 
         The result of a step is the shard that arrives in it, plus its addend.
@@ -155,13 +156,14 @@ class Ring:
             shard: Initial shard. Neither it nor the results may be modified, because receivers may share them.
             payload_bytes: Size of every shard for a named payload model.
             keep: Number of shards to return.
+            proposal: This member's position in the schedule, if the members agree on one.
 
         Returns:
             The last `keep` of the initial shard and the results of the steps.
         """
         if not steps:
             return [shard]
-        return await _Operation(self, group, steps, shard, payload_bytes, keep).run()
+        return await _Operation(self, group, steps, shard, payload_bytes, keep, proposal).run()
 
 
 class _Operation:
@@ -172,14 +174,17 @@ class _Operation:
 
     def __init__(
         self, ring: Ring, group: Sequence[str], steps: Sequence[Step], shard: Vector, payload_bytes: int | None,
-        keep: int,
+        keep: int, proposal: Proposal | None,
     ) -> None:  # fmt: skip
         self._ring, self._node, self._group = ring, ring.node, group
         self._steps, self._shard, self._payload_bytes = steps, shard, payload_bytes
         self._size = self._measure(len(shard))
         self._index = list(group).index(ring.node.name)
         self._left, self._right = group[self._index - 1], group[(self._index + 1) % len(group)]
-        self._results, self._samples = deque([[shard]], keep), ring.node._lr.propose()
+        self._results = deque([[shard]], keep)
+        self._proposal = proposal
+        self._proposed = [] if proposal is None else [proposal.value]
+        """The values that this member sends in each step: its own, and then those that it has received."""
         self._outbox: asyncio.Queue[_Piece] = asyncio.Queue()
         self._num_sent = self._num_received = 0
         """Number of steps whose shard has been sent, and received."""
@@ -201,7 +206,8 @@ class _Operation:
             self._ring.shard_bytes[self._right] -= self._size
             for task in self._tasks:
                 task.cancel()
-        self._node._lr.agree(self._samples)
+        if self._proposal is not None:
+            self._node._lr.agree(self._proposal, self._proposed[: len(self._group)])
         return [pieces[0] if len(pieces) == 1 else np.concatenate(pieces) for pieces in self._results]
 
     def _start(self, coro: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
@@ -276,8 +282,8 @@ class _Operation:
             tag, version, addend = self._steps[self._num_received]
             message = await recv(tag, left, version=version)
             count, length = message.meta.get("pieces", 1), message.meta.get("length", len(message.vector))
-            if self._samples is not None:
-                self._samples = max(self._samples, message.meta[SAMPLES])
+            if self._proposed:
+                self._proposed.append(message.meta[SAMPLES])
             if count > 1 and not self._is_pipelined:
                 self._join_pipeline(length)
             parts = [] if addend is None else split_evenly(len(addend), count)
@@ -299,8 +305,8 @@ class _Operation:
             step, piece = self._steps[self._num_sent], await self._outbox.get()
             count = piece.num_pieces
             meta = {"pieces": count, "length": piece.length} if count > 1 else None
-            if self._samples is not None:
-                meta = {SAMPLES: self._samples} | (meta or {})
+            if self._proposed:
+                meta = {SAMPLES: self._proposed[self._num_sent]} | (meta or {})
             padding, remainder = divmod(self._node._compute_padding(4 * piece.length, self._payload_bytes), count)
             for index in range(count):
                 if index:

@@ -177,6 +177,6 @@ class LeNet:
         correct = logits.argmax(axis=1) == labels
         return cross_entropy(logits, labels)[0], correct
 
-    def recalibrate(self, model: Vector, batches: Iterable[tuple[Any, Any]]) -> list[Any]:
+    def recalibrate(self, model: Vector, batches: Iterable[tuple[Any, float]]) -> list[Any]:
         """Return an empty list, since the model has no BatchNorm layers."""
         return []

@@ -111,7 +111,7 @@ class NumpyMLP:
         target_logits = x[:, labels, np.arange(len(labels))]
         return np.log(np.exp(x, out=x).sum(axis=1)) - target_logits, correct
 
-    def recalibrate(self, model: Vector, batches: Iterable[tuple[Any, Any]]) -> list[Any]:
+    def recalibrate(self, model: Vector, batches: Iterable[tuple[Any, float]]) -> list[Any]:
         """Return an empty list, since the model has no BatchNorm layers."""
         return []
 

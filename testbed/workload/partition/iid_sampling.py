@@ -31,14 +31,24 @@ class BatchSampler:
     """Infinite stream of a worker's sample indices, reshuffled every epoch.
 
     Batch `k` depends only on the seed, the rank and `k`, so any process can compute it. Batches may span epochs.
+    With `weights` for all samples of the dataset, an epoch is drawn with replacement, as by `WeightedRandomSampler`.
     """
 
-    def __init__(self, shard: Indices, batch_size: int, seed: int, rank: int) -> None:
+    def __init__(
+        self, shard: Indices, batch_size: int, seed: int, rank: int, weights: npt.NDArray[np.float32] | None = None
+    ) -> None:
         self._shard, self._batch_size, self._seed, self._rank = shard, batch_size, seed, rank
-        self._get_epoch = lru_cache(maxsize=2)(self._shuffle)
+        self._weights = weights
+        self._get_epoch = lru_cache(maxsize=2)(self._draw_epoch)
 
-    def _shuffle(self, epoch: int) -> Indices:
-        return make_rng(self._seed, RngStream.ORDER, self._rank, epoch).permutation(self._shard)
+    def _draw_epoch(self, epoch: int) -> Indices:
+        rng = make_rng(self._seed, RngStream.ORDER, self._rank, epoch)
+        if self._weights is None:
+            return rng.permutation(self._shard)
+        weights = self._weights[self._shard].astype(np.float64)
+        if weights.min() == weights.max():
+            return rng.permutation(self._shard)
+        return rng.choice(self._shard, len(self._shard), p=weights / weights.sum())
 
     def __getitem__(self, index: int) -> Indices:
         """Return the sample indices of a batch."""

@@ -7,6 +7,7 @@ import numpy as np
 
 from testbed.spec.rng import RngStream, make_rng
 from testbed.spec.run import EQUAL, Workload
+from testbed.workload.datasets.base import Array
 from testbed.workload.partition.iid_sampling import BatchSampler, Indices
 
 
@@ -17,7 +18,10 @@ class PooledSampler:
     Samplers with different values of `stream` are independent.
     """
 
-    def __init__(self, shards: Sequence[Indices], workload: Workload, seed: int, stream: int) -> None:
+    def __init__(
+        self, shards: Sequence[Indices], workload: Workload, seed: int, stream: int, weights: Array | None = None
+    ) -> None:
+        self._weights = weights
         self._shards = shards
         self._workload = workload
         self._seed = seed
@@ -30,7 +34,8 @@ class PooledSampler:
             shards = [np.sort(np.concatenate(shards))]
         first_rank = self._stream * len(shards)
         order = make_rng(self._seed, RngStream.ORDER).permutation(len(shards))  # adjacent workers often have like data
-        return [BatchSampler(shards[i], self._workload.batch_size, self._seed, first_rank + i) for i in order.tolist()]
+        size = self._workload.batch_size
+        return [BatchSampler(shards[i], size, self._seed, first_rank + i, self._weights) for i in order.tolist()]
 
     def take(self, position: int, count: int) -> Indices:
         """Return `count` sample indices, starting at `position` in the stream."""

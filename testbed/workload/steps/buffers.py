@@ -1,17 +1,17 @@
-"""Handling of a module's buffers, which are not part of the flat parameter vector.
+"""The modes of a module's layers, and its buffers, which are not part of the flat parameter vector.
 
 BatchNorm running statistics have no gradient and would be invalid for an averaged model. They are recomputed from
 training samples before each evaluation, as in stochastic weight averaging (Izmailov et al. 2018, arXiv:1803.05407) and
-as recommended by Wu and Johnson (2021, arXiv:2105.07576). Frozen layers keep their statistics.
+as recommended by Wu and Johnson (2021, arXiv:2105.07576). A layer in evaluation mode keeps its statistics.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from operator import attrgetter
 
 import torch
 from torch import nn
-from torch.nn.modules.batchnorm import _BatchNorm
+from torch.nn.modules.batchnorm import _BatchNorm, _NormBase
 
 from testbed.workload.steps.spectral_norm import SpectralNorms
 
@@ -19,29 +19,36 @@ from testbed.workload.steps.spectral_norm import SpectralNorms
 class Buffers:
     """Training mode and buffers of a module that is shared by all workers."""
 
-    def __init__(self, net: nn.Module) -> None:
-        """Put the module in training mode, except for its frozen BatchNorm layers.
+    def __init__(self, net: nn.Module, *, keeps_modes: bool = False) -> None:
+        """Put the module in training mode, except for the submodules on which the user has called `eval()`.
 
-        A layer is frozen if its parameters are, if it is in evaluation mode within a module that is not, or if
-        `train()` leaves it in evaluation mode.
+        With `keeps_modes`, no submodule changes its mode, as under Lightning's `Trainer`.
         """
         self._net = net
-        norms = [module for module in net.modules() if isinstance(module, _BatchNorm) and module.track_running_stats]
-        frozen = [norm for norm in norms if (net.training and not norm.training) or _has_frozen_parameters(norm)]
-        net.train()
-        self.frozen_norms = [norm for norm in norms if norm in frozen or not norm.training]
-        self.norms = [norm for norm in norms if norm not in self.frozen_norms]
-        """Layers whose statistics are recomputed."""
+        if not keeps_modes:
+            _start_training(net)
+        self.keep_modes()
         self.spectral_norms = SpectralNorms(net)
         self.stateful = {name: net.get_buffer(name).clone() for name in self.spectral_norms.buffer_names}
         """Initial values of the other buffers that change in a training step."""
-        self.train()
+        self.first_updates: dict[str, torch.Tensor] = {}
+        """The values that the first steps gave to those that belong to no spectral norm."""
+
+    def keep_modes(self) -> None:
+        """Take the layers' present modes for those of training. A forward pass may have changed them."""
+        self._net.training = True  # this flag tells a training step from an evaluation
+        self._modes = [(module, module.training) for module in self._net.modules()]
+        norms = [module for module, _ in self._modes if isinstance(module, _NormBase) and module.track_running_stats]
+        self.frozen_norms = [norm for norm in norms if not norm.training]
+        self.norms = [norm for norm in norms if norm.training]
+        """Layers whose statistics are recomputed."""
 
     def train(self) -> None:
         """Switch to training mode."""
         self._net.train()
-        for norm in self.frozen_norms:
-            norm.eval()
+        for module, is_training in self._modes:
+            if module.training != is_training:
+                module.training = is_training
 
     @contextmanager
     def evaluation_mode(self) -> Iterator[None]:
@@ -56,19 +63,27 @@ class Buffers:
     @contextmanager
     def track_changes(self) -> Iterator[None]:
         """Find the persistent buffers that a block modifies, and restore them."""
-        persistent, statistics = self._net.state_dict().keys(), self._list_norm_buffers()
+        persistent = self._net.state_dict().keys()
         before = {
             name: (buffer._version, buffer.clone())
             for name, buffer in self._net.named_buffers()
             if name in persistent and not isinstance(buffer, nn.UninitializedBuffer)
         }
         yield
+        others = self.list_other_buffers()
         for name, (version, value) in before.items():
             buffer = self._net.get_buffer(name)
             if buffer.shape == value.shape and (buffer._version != version or not torch.equal(buffer, value)):
-                if not any(buffer is other for other in statistics):
+                if name in others:
                     self.stateful[name] = value
+                    self.first_updates[name] = buffer.detach().clone()
                 buffer.detach().copy_(value)
+
+    def list_other_buffers(self) -> dict[str, torch.Tensor]:
+        """Return the buffers that are not recomputed, by name."""
+        recomputed = set(map(id, self._list_norm_buffers()))
+        recomputed |= {id(self._net.get_buffer(name)) for name in self.spectral_norms.buffer_names}
+        return {name: buffer for name, buffer in self._net.named_buffers() if id(buffer) not in recomputed}
 
     def reset(self) -> None:
         """Restore the stateful buffers, so that a step does not depend on the jobs that its process ran earlier."""
@@ -78,31 +93,65 @@ class Buffers:
 
     def get_statistics(self) -> list[torch.Tensor]:
         """Return a copy of the running statistics of the layers that are not frozen."""
-        return [buffer.clone() for buffer in self._list_norm_buffers() if buffer.is_floating_point()]
+        return [buffer.clone() for _, buffer in self._iter_statistics()]
 
     def set_statistics(self, values: Sequence[torch.Tensor]) -> None:
         """Invert `get_statistics`."""
-        buffers = [buffer for buffer in self._list_norm_buffers() if buffer.is_floating_point()]
-        for buffer, value in zip(buffers, values, strict=True):
+        for (_, buffer), value in zip(self._iter_statistics(), values, strict=True):
             buffer.copy_(value)
 
-    def recompute_statistics(self, run_batches: Callable[[], object]) -> list[torch.Tensor]:
-        """Return the running statistics of the batches that `run_batches` passes through the module."""
+    def average_statistics(
+        self, batches: Iterable[tuple[Callable[[], object], float]], initial: Sequence[torch.Tensor]
+    ) -> list[torch.Tensor]:
+        """Return the weighted mean of the statistics of some batches.
+
+        Args:
+            batches: For each batch, a function that passes it through the module, and its weight.
+            initial: The statistics that a layer keeps if no batch reaches it.
+        """
+        sums = [torch.zeros_like(value, dtype=torch.float64) for value in initial]
+        totals = [value.new_zeros(()) for value in sums]
         with self.evaluation_mode(), ExitStack() as stack:
             for norm in self.norms:
-                # Without a momentum, every training step would wait for a GPU to read the layer's count of batches.
-                # On the CPU that read is free, and a model that uses its statistics in training keeps its numbers.
-                if next(norm.buffers()).device.type != "cpu":
-                    stack.callback(setattr, norm, "momentum", norm.momentum)
-                norm.reset_running_stats()
-                norm.momentum = None  # cumulative average
+                stack.callback(setattr, norm, "momentum", norm.momentum)
+                # None averages the calls of a layer that is used several times. InstanceNorm does not count them.
+                norm.momentum = None if isinstance(norm, _BatchNorm) else 1.0
                 norm.train()
-            run_batches()
-        return self.get_statistics()
+            for run_batch, weight in batches:
+                self.set_statistics(initial)
+                for norm in self.norms:
+                    _get_count(norm).fill_(not isinstance(norm, _BatchNorm))
+                run_batch()
+                for (norm, buffer), weighted_sum, total in zip(self._iter_statistics(), sums, totals, strict=True):
+                    is_used = _get_count(norm) > 0
+                    weighted_sum.add_(buffer * is_used, alpha=weight)
+                    total.add_(is_used, alpha=weight)
+        means = [weighted_sum / total for weighted_sum, total in zip(sums, totals, strict=True)]
+        rows = zip(means, totals, initial, strict=True)
+        return [torch.where(total > 0, mean.to(value.dtype), value) for mean, total, value in rows]
+
+    def _iter_statistics(self) -> Iterator[tuple[_NormBase, torch.Tensor]]:
+        return ((norm, buffer) for norm in self.norms for buffer in norm.buffers() if buffer.is_floating_point())
 
     def _list_norm_buffers(self) -> list[torch.Tensor]:
         return [buffer for norm in self.norms for buffer in norm.buffers()]
 
 
-def _has_frozen_parameters(norm: _BatchNorm) -> bool:
-    return norm.affine and not any(parameter.requires_grad for parameter in norm.parameters())
+def _get_count(norm: _NormBase) -> torch.Tensor:
+    return norm.get_buffer("num_batches_tracked")
+
+
+def _start_training(net: nn.Module) -> None:
+    """Call `train()` on a plain module, but keep the evaluation mode that the user has chosen for any part of it."""
+    if not net.training:  # as a pretrained model comes
+        net.train()
+        return
+    for module in net.modules():
+        # `from_pretrained` returns a model in evaluation mode. If it is being fine-tuned, the user has not chosen that.
+        is_pretrained = hasattr(module, "from_pretrained") and not module.training
+        if is_pretrained and any(parameter.requires_grad for parameter in module.parameters()):
+            module.train()
+    evaluated = [module for module in net.modules() if not module.training]
+    net.train()  # an override of it may keep further submodules in evaluation mode
+    for module in evaluated:
+        module.training = False

@@ -23,7 +23,7 @@ class SpectralNorms:
         self._iterations: list[Callable[[], object]] = []
         vectors = []
         for layer in net.modules():
-            # Hooks have no public list. Without it, the vectors get the warning about buffers that change.
+            # Hooks have no public list. Without it, the model is refused for its changing buffers.
             for hook in getattr(layer, "_forward_pre_hooks", {}).values():
                 if isinstance(hook, SpectralNorm):
                     self._iterations.append(partial(hook.compute_weight, layer, do_power_iteration=True))

@@ -15,13 +15,13 @@ from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.sections.target import parse_target_option
 from testbed.usercode.errors import UserCodeError
 from testbed.usercode.loader import import_file
+from testbed.workload.checks import describe_workload
 from testbed.workload.datasets.registry import get_dataset_info
 from testbed.workload.datasets.user.checksums import compute_checksums
 from testbed.workload.objective import Objective
 from testbed.workload.partition.class_counts import count_classes
 from testbed.workload.seeding import get_step_seed
 from tests.support.custom_workload import SITES, make_run, score
-from tests.support.planned_warnings import list_workload_warnings
 
 MARGIN = {"function": "./user.py:margin", "direction": "max"}
 
@@ -77,7 +77,6 @@ def test_step_is_independent_of_earlier_jobs(tmp_path, model):
     score(used)
     expected = fresh.gradient(fresh.initial, 1, 8)[0]
     assert np.array_equal(used.gradient(used.initial, 1, 8)[0], expected)
-    assert any("reset at every step" in warning for warning in list_workload_warnings(run)) == (model == ":Counting")
 
 
 @pytest.mark.exhaustive
@@ -86,7 +85,7 @@ def test_dropout_differs_by_worker_and_step():
 
 
 @pytest.mark.exhaustive
-@pytest.mark.parametrize("factory", ["norm_in_eval_mode", "norm_without_gradients", "norm_kept_by_train"])
+@pytest.mark.parametrize("factory", ["norm_in_eval_mode", "norm_kept_by_train"])
 def test_frozen_batch_norm_keeps_statistics(tmp_path, factory):
     objective = Objective.from_run(make_run(tmp_path, model=f":{factory}"))
     model, _ = objective.train(objective.initial, 0, 0, 3)
@@ -232,12 +231,11 @@ def test_datasets_stay_at_their_sites(tmp_path):
 
 @pytest.mark.exhaustive
 def test_normalisation_is_reported_and_optional(tmp_path):
-    (warning,) = list_workload_warnings(make_run(tmp_path, data=":pixels"))
-    assert "divided by 255 and standardised" in warning
+    assert "divided by 255 and standardised" in " ".join(describe_workload(make_run(tmp_path, data=":pixels")))
     run = make_run(tmp_path, data=":pixels", normalise=False)
     inputs, _ = Objective.from_run(run).reader.read_test(0, 40)
     assert np.array_equal(inputs, import_file(tmp_path / "user.py").pixels()["test_inputs"])
-    assert not list_workload_warnings(run)
+    assert "normalised" not in " ".join(describe_workload(run))
 
 
 @pytest.mark.exhaustive

@@ -1,6 +1,7 @@
 """Tests of local steps that stay on the stand-in GPU. The reference is the same training on the CPU."""
 
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -108,8 +109,9 @@ def test_evaluation_restores_the_momentum_of_batch_norm() -> None:
     """Without one, each layer reads its count of batches from the device in every step."""
     with use_stand_in_gpu():
         norm = torch.nn.BatchNorm1d(1, momentum=0.3).to("cuda")
-        batches = [torch.full((2, 1), value).to("cuda") for value in (1.0, 2.0, 6.0)]
-        mean, _ = Buffers(norm).recompute_statistics(lambda: list(map(norm, batches)))
+        batches = [(partial(norm, torch.full((2, 1), value).to("cuda")), 1.0) for value in (1.0, 2.0, 6.0)]
+        buffers = Buffers(norm)
+        mean, _ = buffers.average_statistics(batches, buffers.get_statistics())
         assert mean.item() == pytest.approx(3)
     assert norm.momentum == 0.3
 

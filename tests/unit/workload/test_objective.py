@@ -117,7 +117,7 @@ def test_non_finite_loss_suggests_lower_lr() -> None:
 
 
 def test_batch_norm_uses_recalibrated_statistics(tmp_path: Path) -> None:
-    """The statistics are the mean of 1,000 training samples and the average of ten batch variances."""
+    """The statistics are the means of those of the worker's first 62 batches."""
     (tmp_path / "norm.py").write_text(
         "from torch import nn\n"
         "def net(data):\n"
@@ -127,9 +127,9 @@ def test_batch_norm_uses_recalibrated_statistics(tmp_path: Path) -> None:
     model = np.ones(20, np.float32)
     objective.gradient(model, 0, 0)  # must not affect the statistics
     mean, variance = (values.numpy() for values in objective.recalibrate(model))
-    samples = objective.data.train_inputs[np.linspace(0, 9999, 1000).astype(int)].astype(float)
-    np.testing.assert_allclose(mean, samples.mean(axis=0), atol=1e-6)
-    np.testing.assert_allclose(variance, samples.var(axis=0), rtol=0.1)
+    batches = objective.data.train_inputs[objective._batches[0].take(0, 992).reshape(62, 16)].astype(float)
+    np.testing.assert_allclose(mean, batches.mean(axis=(0, 1)), atol=1e-6)
+    np.testing.assert_allclose(variance, batches.var(axis=1, ddof=1).mean(axis=0), rtol=1e-5)
     inputs, labels = objective.data.test_inputs[:50].astype(float), objective.data.test_labels[:50]
     outputs = ((inputs - mean) / np.sqrt(variance + 1e-5)).sum(axis=1)
     result = objective.evaluate(model, 0, 50, objective.recalibrate(model))

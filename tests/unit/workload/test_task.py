@@ -55,11 +55,6 @@ def samplers():
         "test": DataLoader(test.dataset, batch_sampler=BatchSampler(test.indices, 3, False)),
     }
 
-def weighted():
-    train, test = subsets()
-    sampler = WeightedRandomSampler([1.0 + index % 2 for index in train.indices] + [0.0] * 40, 10)
-    return DataLoader(train.dataset, sampler=sampler), DataLoader(test, shuffle=True)
-
 def distributed():
     train, test = subsets()
     sites = {site: DataLoader(train, sampler=DistributedSampler(train, 2, rank)) for rank, site in enumerate("ab")}
@@ -343,7 +338,6 @@ def test_class_folders_are_matched_by_name(tmp_path):
         ("reused", "40 of 40 test samples also"),
         ("copied", "10 of 40 test samples also"),
         ("loaded_twice", "20 of 40 test samples also"),
-        ("weighted", "sampled uniformly"),
     ],
 )
 def test_warns_about_splits(tmp_path, container, message):

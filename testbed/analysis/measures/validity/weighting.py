@@ -1,6 +1,5 @@
 """The weight that each algorithm gives a worker's loss, which determines the objective that it minimises."""
 
-from testbed.api import Traits
 from testbed.record.results import Results
 
 MIN_IMBALANCE = 0.1
@@ -20,10 +19,3 @@ def compute_sample_fractions(results: Results) -> dict[str, float]:
 def compute_imbalance(fractions: dict[str, float]) -> float:
     """Return the total variation distance of the workers' fractions from equal ones."""
     return sum(abs(fraction - 1 / len(fractions)) for fraction in fractions.values()) / 2
-
-
-def get_weighting(traits: Traits, requested: str) -> str:
-    """Return the weighting of an algorithm if `workload.weighting` is `requested`, or "" if it is unknown."""
-    if requested and traits.follows_weighting:
-        return requested
-    return traits.weighting or ""

@@ -52,7 +52,7 @@ CACHE_KEYS = {
     "std": "deviation",
 }  # fmt: skip
 """On-disk keys that differ from the names of their `Metadata` fields."""
-_FORMAT = 8
+_FORMAT = 9
 """Version of the cache format. Entries in other formats are rebuilt."""
 _TABLE_FORMAT = 8
 """The same for tables, whose entries also depend on how the header is found and how the files are paired."""

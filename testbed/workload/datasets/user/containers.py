@@ -1,9 +1,8 @@
-"""What PyTorch's containers say about their samples: subsets, samplers, label lists and class folders."""
+"""What PyTorch's containers say about their samples: subsets, label lists and class folders."""
 
 import copy
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from itertools import islice
 from typing import Any
 
 import numpy as np
@@ -13,8 +12,6 @@ from testbed.workload.datasets.batches import TARGET_KEYS, split_batch
 from testbed.workload.datasets.labels import merge_names
 from testbed.workload.seeding import seed_global_rngs
 
-MAX_REPEATS = 100
-"""Maximum length of a sampler as a multiple of its dataset's, which bounds the iteration of an endless one."""
 NUM_PROBES = 16
 """Number of samples that are read to test an assumption about a dataset."""
 
@@ -109,39 +106,6 @@ def identify_samples(dataset: Any, origins: dict[Hashable, int]) -> Array:
         return (origins.setdefault(origin, len(origins)) << 40) + np.arange(len(base))
 
     return _gather(identify, dataset)
-
-
-# Samplers
-
-
-def apply_sampler(loader: Any, label: str, notes: list[str]) -> Any:
-    """Return the part of a data loader's dataset that its sampler draws from."""
-    from torch.utils.data import BatchSampler, RandomSampler, SequentialSampler, Subset, WeightedRandomSampler
-
-    outer, size = loader.sampler if loader.batch_sampler is None else loader.batch_sampler, len(loader.dataset)
-    sampler: Any = outer.sampler if type(outer) is BatchSampler else outer
-    if type(sampler) in (RandomSampler, SequentialSampler):
-        indices = np.arange(len(sampler.data_source))
-    elif isinstance(sampler, WeightedRandomSampler):
-        indices = np.flatnonzero(weights := sampler.weights.numpy())
-        if len(np.unique(weights[indices])) > 1:
-            notes.append(f"{label} is sampled uniformly, not by its sampler's weights; use a weighted loss instead")
-    elif np.array_equal(indices := _draw(sampler, size, 0), _draw(sampler, size, 1)):
-        indices = np.asarray(sampler.indices) if len(getattr(sampler, "indices", ())) == len(indices) else indices
-    else:
-        indices = np.asarray(getattr(sampler, "indices", range(size)))
-        notes.append(f"the sampler of {label} is not used, because its samples vary; select them with a Subset")
-    if len(indices) and not -size <= indices.min() <= indices.max() < size:
-        raise ValueError(f"the sampler of {label} has indices beyond its {size:,} samples; correct them")
-    return loader.dataset if np.array_equal(indices, np.arange(size)) else Subset(loader.dataset, indices.tolist())
-
-
-def _draw(sampler: Any, size: int, seed: int) -> Array:
-    """Return the sorted indices of one epoch of a sampler or batch sampler."""
-    with seed_global_rngs(seed):
-        batches = ([item] if np.ndim(item) == 0 else item for item in sampler)
-        indices = np.fromiter(islice((int(i) for batch in batches for i in batch), MAX_REPEATS * size), np.int64)
-    return np.sort(indices) if len(indices) < MAX_REPEATS * size else np.unique(indices)
 
 
 # Class folders

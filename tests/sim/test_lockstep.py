@@ -1,0 +1,217 @@
+"""A synchronous method's rates follow its steps, whatever the network, the workers' speeds and their crashes."""
+
+import random
+from dataclasses import dataclass, replace
+from itertools import count
+
+import numpy as np
+import pytest
+
+from testbed.api import PLAIN_SGD, Algorithm, ClientPool, select_clients
+from testbed.engines.sim.trial import trial
+from testbed.node.algorithm_loader import load_algorithm
+from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
+from testbed.spec.run import Compute, Failure, Workload
+from testbed.spec.traits import evaluate_traits
+from tests.sim.test_step_rates import cosine, make_run, train
+from tests.support.heterogeneous import build_random_star
+
+WORKLOAD = Workload("digits", "mlp", batch_size=8, lr=0.1, lr_cosine=500)
+FIXED = {
+    "fedprox": {"partial": False},
+    "hop": {"backup": 0},
+    "planned_gossip": {"graph": "ring"},
+    "streaming_diloco": {"local_steps": 4, "delay": 1},
+}
+"""The settings with which an algorithm does not react to time."""
+REACTIVE = ("lb_bsp",)
+
+
+def make_hyper(name, **changes):
+    hyper = load_algorithm(name).Hyper
+    steps = {"local_steps": 3} if getattr(hyper, "local_steps", 1) > 1 else {}
+    return hyper(**steps | FIXED.get(name, {}) | changes)
+
+
+LOCKSTEP = [
+    name
+    for name in BUILTIN_ALGORITHMS
+    if evaluate_traits(load_algorithm(name), make_hyper(name)).is_lockstep and name not in REACTIVE
+]
+
+
+def run_rounds(kind, hyper, seed, rounds=4, workload=WORKLOAD):
+    """Return the models of one round by node, on a drawn network with drawn speeds."""
+    slowdown = tuple(random.Random(seed).choices([1, 1.7, 4], k=4))
+    horizon = 0.4 * rounds + 2
+    snapshots = trial(
+        kind,
+        hyper,
+        horizon=horizon,
+        workload=workload,
+        network=build_random_star(4, seed),
+        compute=Compute(0.02, slowdown=slowdown),
+    ).snapshots
+    return {snapshot.node: snapshot.model for snapshot in snapshots if snapshot.version == rounds}
+
+
+def assert_same_on_two_networks(kind, hyper, **options):
+    first, second = (run_rounds(kind, hyper, seed, **options) for seed in (1, 2))
+    assert first and first.keys() == second.keys()
+    for node, model in first.items():
+        np.testing.assert_allclose(second[node], model, rtol=0, atol=1e-6)
+
+
+def test_only_methods_that_react_to_time_follow_all_workers():
+    others = {
+        "acco", "adpsgd", "adpsgd_pull", "asgd", "async_diloco", "centralised", "decoupled_diloco", "divshare", "esync",
+        "fair_asgd", "fedasync", "fedbuff", "groups_in_turn", "gssp", "halos", "hermes", "local", "nbsync", "netmax",
+        "prague", "ssp",
+    }  # fmt: skip
+    assert set(BUILTIN_ALGORITHMS) - {*LOCKSTEP, *REACTIVE} == others
+
+
+@pytest.mark.parametrize(
+    ("name", "changes"),
+    [
+        *((name, {}) for name in LOCKSTEP),
+        ("fedavg", {"fraction": 0.5}),
+        ("ssgd", {"fraction": 0.5}),
+        ("scaffold", {"fraction": 0.5}),
+        ("diloco", {"nesterov": False}),
+        ("diloco", {"eager": True}),
+        ("diloco", {"synchronous_steps": 2}),
+        ("dpsgd", {"momentum": "local", "local_steps": 2}),
+        ("hips", {"local_steps": 2, "local_rounds": 2}),
+        ("sgp", {"overlap": 2}),
+    ],
+    ids=str,
+)
+def test_weights_do_not_depend_on_the_network(name, changes):
+    assert_same_on_two_networks(load_algorithm(name), make_hyper(name, **changes))
+
+
+@pytest.mark.parametrize("name", ["dga", "dpsgd", "streaming_diloco", "overlap_local_sgd"])
+def test_agreement_during_local_steps_changes_no_rate(name):
+    """A subclass's collectives carry the position. These ones finish while the worker trains on."""
+
+    class Subclass(load_algorithm(name)):
+        pass
+
+    expected = run_rounds(load_algorithm(name), make_hyper(name), 1)
+    for node, model in run_rounds(Subclass, make_hyper(name), 2).items():
+        np.testing.assert_allclose(model, expected[node], rtol=0, atol=1e-6)
+
+
+@dataclass
+class OwnLoop(Algorithm):
+    """Local SGD in which each worker has its own number of steps."""
+
+    hyper: tuple
+    combine: str = "all_reduce"
+
+    async def worker(self, node):
+        model, optimiser = node.initial_model(), node.optimiser()
+        for version in count(1):
+            for _ in range(self.hyper[node.rank]):
+                gradient = await node.gradient(model)
+                optimiser.step(model, gradient.vector, node.lr)
+            if self.combine == "mix":
+                model = await node.mix(dict.fromkeys(node.peers, 0.5), "model", model, version=version)
+            elif self.combine == "server":
+                await node.send(node.server, "model", model)
+                model = (await node.recv("model")).vector
+            else:
+                model = await node.all_reduce(node.workers, "model", model) / len(node.workers)
+            if node.rank == 0:
+                node.snapshot(model, version)
+
+    def get_traits(self):
+        return PLAIN_SGD
+
+
+class WithServer(OwnLoop):
+    roles = ("server",)
+
+    async def server(self, node):
+        for version in count(1):
+            first, second = await node.gather("model", node.workers)
+            await node.broadcast(node.workers, "model", (first.vector + second.vector) / 2, version=version)
+
+
+def test_own_loop_does_not_depend_on_the_network():
+    assert_same_on_two_networks(OwnLoop, (3, 3, 3, 3))
+
+
+@pytest.mark.parametrize("combine", ["all_reduce", "mix", "server"])
+def test_unequal_steps_do_not_add_up(tmp_path, combine):
+    """With 1 and 5 steps of 4 samples, each round starts 24 samples after the last."""
+    run = make_run(
+        tmp_path, "ssgd", {"lr_cosine": 200}, {"time": "5 s"}, compute={"step": "100 ms", "slowdown": [9, 1]}
+    )
+    traits = {"has_stale_updates": False, "is_lockstep": True}
+    run = replace(run, algorithm=replace(run.algorithm, name="own", stored_traits=traits))
+    sums = train(run, lambda: (WithServer if combine == "server" else OwnLoop)((1, 5), combine))
+    rates = [cosine((24 * version + 8 * step) / 200) for version in range(4) for step in (0, *range(5))]
+    assert sums["w1"][4] == pytest.approx(sum(rates) / 2)
+
+
+@pytest.mark.parametrize("failed", ["w2", "server"])
+@pytest.mark.parametrize(
+    ("entry", "steps"),
+    [
+        ("ssgd", 1),
+        ("allreduce", 1),
+        ({"fedavg": {"local_steps": 3}}, 3),
+        ({"scaffold": {"local_steps": 3, "control": False}}, 3),
+        ({"diloco": {"local_steps": 3, "outer_lr": 1, "outer_momentum": 0}}, 3),
+    ],
+    ids=str,
+)
+def test_steps_that_a_crash_discards_do_not_count(tmp_path, entry, steps, failed):
+    network = {"preset": "star", "workers": 3, "links": {"bandwidth": "1 Gbit/s", "rtt": "80 ms"}}
+    run = make_run(tmp_path, entry, {"lr_cosine": 144 * steps}, {"time": "20 s"}, network=network)
+    failures = tuple(Failure(host=failed, time=time, duration=0.3) for time in (0.35, 1.12, 1.96, 2.71, 3.53))
+    by_node = train(replace(run, failures=failures))
+    sums = {version: value for own in by_node.values() for version, value in own.items()}
+    assert sums[12] == pytest.approx(sum(cosine(step / (12 * steps)) for step in range(12 * steps)))
+
+
+def test_asynchronous_worker_follows_the_samples_of_all(tmp_path):
+    """The slow worker's second step starts after its first and nine of the other's, or five of both."""
+    compute = {"step": "100 ms", "slowdown": [1, 9.5]}
+    run = make_run(tmp_path, "local", {"lr_drops": {"5 steps": 0.1}}, {"time": "2 s"}, compute=compute)
+    assert train(run)["w2"][2] == pytest.approx(1.1)
+
+
+@dataclass(frozen=True)
+class Sampling:
+    fraction: float = 0.25
+    draws: bool = False
+
+
+@pytest.mark.parametrize("uses_pool", [False, True])
+def test_algorithm_that_draws_random_numbers_gets_the_same_clients(uses_pool):
+    class Sampler(Algorithm):
+        roles = ("server",)
+
+        async def server(self, node):
+            for _ in range(5):
+                if self.hyper.draws:
+                    node.rng.random()
+                if uses_pool:
+                    pool = ClientPool(node, self.hyper, "model", lambda: (node.initial_model(), 1))
+                    await pool.start()
+                for client in pool.sent if uses_pool else select_clients(node, self.hyper):
+                    node.log("client", 1, client)
+            await node.sleep(9)
+
+        async def worker(self, node):
+            await node.sleep(9)
+
+    plain, drawing = (
+        [note["peer"] for note in trial(Sampler, Sampling(draws=draws), workers=16, horizon=1).notes]
+        for draws in (False, True)
+    )
+    assert len(plain) == 20 and len(set(plain)) > 8
+    assert drawing == plain
