@@ -68,6 +68,8 @@ DETERMINISTIC_ENV = get_deterministic_env()
 """Environment variables of the default arithmetic."""
 THREAD_DEFAULTS = {"OMP_WAIT_POLICY": "PASSIVE"}
 """Variables for `torch.threads`. On busy cores, threads that spin make a step many times slower."""
+FORK_ENV = {"JE_ARROW_MALLOC_CONF": "background_thread:false"}
+"""Variables for a process that forks. Importing PyArrow otherwise starts a thread of its allocator."""
 
 
 def enable_determinism(arithmetic: str = NATIVE) -> None:
@@ -75,6 +77,6 @@ def enable_determinism(arithmetic: str = NATIVE) -> None:
 
     Another call can change the arithmetic until PyTorch runs its first operator.
     """
-    os.environ.update(get_deterministic_env(arithmetic))
+    os.environ.update(get_deterministic_env(arithmetic) | FORK_ENV)
     for name, value in THREAD_DEFAULTS.items():
         os.environ.setdefault(name, value)

@@ -8,7 +8,7 @@ from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
 
-from testbed.compute.determinism import DETERMINISTIC_ENV
+from testbed.compute.determinism import DETERMINISTIC_ENV, FORK_ENV
 from testbed.errors import UserError
 from testbed.runner.builtin_experiments import find_builtin_experiment
 from testbed.spec.engines import ENGINES
@@ -29,7 +29,7 @@ def share_imports(file: Path, engine: str | None, settings: Sequence[str]) -> No
     if sys.flags.hash_randomization or not can_share_numpy(file, engine, settings):
         return
     variables = dict(os.environ)
-    os.environ.update(DETERMINISTIC_ENV)  # NumPy reads these only when it is imported
+    os.environ.update(DETERMINISTIC_ENV | FORK_ENV)  # NumPy and PyArrow read these only when they are imported
     try:
         with build_frozen_heap():
             from testbed.engines.sim.startup.forkserver import PRELOAD_MODULES

@@ -160,6 +160,19 @@ def test_runs_inherit_only_harmless_libraries_and_no_state(project):
     assert all("hello" in log and "inherited plain calls 1" in log for log in logs)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("is_shared", [True, False])
+def test_runs_start_under_an_address_limit_from_a_server_without_threads(project, monkeypatch, is_shared):
+    monkeypatch.setenv("PYTHONWARNINGS", "always:This process:DeprecationWarning")
+    monkeypatch.delenv("JE_ARROW_MALLOC_CONF", raising=False)
+    monkeypatch.setenv("PYTHONHASHSEED", "0" if is_shared else "1")
+    limit = "import resource\nresource.setrlimit(resource.RLIMIT_AS, (4 * 10**9, 4 * 10**9))"
+    result = run_command(project, "--set", "seeds=1", preamble=limit)
+    assert result.returncode == 0 and f"shared: {is_shared}" in result.stdout, result
+    assert "multi-threaded" not in result.stderr
+    assert len(list(project.glob("results/*/*/*/DONE"))) == 2
+
+
 @pytest.mark.exhaustive
 @pytest.mark.parametrize("settings", [[], ["workload.model=cnn", "torch.arithmetic=portable"]])
 def test_forked_and_new_servers_give_identical_tables(project, settings):

@@ -2,6 +2,7 @@
 
 import ctypes
 import math
+import resource
 from array import array
 from collections.abc import Callable
 from functools import cache, partial
@@ -21,10 +22,20 @@ CAPACITY = 8192
 """Words of commands or notifications that one call can pass."""
 _TIME, _LIMIT, _COUNT, _WORDS = range(4)
 _WORD_SIZE = 8
+_MAX_MEMORY = 1 << 32
+"""Bytes that WebAssembly can address. If all are reserved, the compiled code needs no bounds checks."""
 
 
 class PacketModelError(Exception):
     """The packet model cannot continue."""
+
+
+def _choose_memory_size() -> int:
+    """Return the address space to reserve. Under `ulimit -v`, most of it is left to Python and its libraries."""
+    limit, _ = resource.getrlimit(resource.RLIMIT_AS)
+    if limit == resource.RLIM_INFINITY:
+        return _MAX_MEMORY
+    return min(_MAX_MEMORY, limit // 4)
 
 
 @cache
@@ -33,6 +44,7 @@ def load_module() -> tuple[wasmtime.Engine, wasmtime.Module]:
     config = wasmtime.Config()
     config.parallel_compilation = False  # a thread pool would not survive a fork
     config.memory_may_move = False  # `Core` keeps a view of the memory
+    config.memory_reservation = _choose_memory_size()
     engine = wasmtime.Engine(config)
     return engine, wasmtime.Module(engine, Path(__file__).with_name("core.wasm").read_bytes())
 
@@ -104,7 +116,9 @@ class Core:
         if not (count := exchange[_COUNT]):
             return []
         if count < 0:  # the call did not return normally
-            raise PacketModelError("the packet model exceeded its 4 GiB of memory; set sim: {model: flow}")
+            size = _choose_memory_size()
+            fix = "set sim: {model: flow}" if size == _MAX_MEMORY else "raise ulimit -v, or set sim: {model: flow}"
+            raise PacketModelError(f"the packet model exceeded its {size / 2**30:.2g} GiB of memory; {fix}")
         return list(exchange[_WORDS : _WORDS + int(count)])
 
     @property

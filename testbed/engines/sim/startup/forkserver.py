@@ -1,13 +1,13 @@
 """The fork server for simulated runs, which preloads their modules."""
 
 import multiprocessing
+import os
 import tempfile
 from collections.abc import Iterable
 from contextlib import suppress
 from functools import cache
 from multiprocessing import forkserver, resource_tracker, util
 from pathlib import Path
-from typing import IO, Any
 
 from testbed.compute.determinism import enable_determinism
 from testbed.engines.sim.startup.libraries import request_libraries
@@ -62,6 +62,7 @@ def _create_socket_dir() -> str:
 
 
 @cache
-def _lock_socket_dir(path: str) -> IO[Any]:
+def _lock_socket_dir(path: str) -> None:
     """Lock the directory of the server's socket for the life of this process, so that it is removed after a kill."""
-    return lock_file(Path(path, LOCK_FILE))
+    with lock_file(Path(path, LOCK_FILE)) as lock:
+        os.dup(lock.fileno())  # this copy holds the lock until the exit, where an open file would cause a warning

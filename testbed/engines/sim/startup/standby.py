@@ -12,7 +12,6 @@ import signal
 import socket
 import sys
 import traceback
-import warnings
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -42,8 +41,7 @@ def fork_standby() -> None:
     sys.stdout.flush()
     sys.stderr.flush()
     with theirs, defer_signals():  # the copy inherits a blocked SIGINT
-        with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # about the allocator's thread
-            pid = os.fork()
+        pid = os.fork()
         if not pid:
             channel.close()
             _serve(theirs)
