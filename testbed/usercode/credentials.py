@@ -41,14 +41,40 @@ KNOWN_TOKEN = re.compile(
 _ALWAYS_SECRET = re.compile(r"TOKEN|BEARER|JWT|PWD", re.IGNORECASE)
 _PLAIN_WORDS = re.compile(r"[A-Z]?[a-z]{0,15}\d{0,2}([_./ ][a-z]{0,15}\d{0,2})*")
 """A word, a column's name or a path, as in `key="val_loss"`."""
-_PLACEHOLDER = re.compile(r"<[^<>]*>|\[\w*\]|\{[^{}]*\}|\$\{?\w+\}?|%\w|\W*")
-"""A tokeniser's special token, or text that stands for a value from elsewhere."""
+_PLACEHOLDER = re.compile(r"""<[^<>]*>|\[\w*\]|\{[^{}]*\}|\$\{?\w+\}?|%\w|\W*|["']?( ?\+ .*|\+.*\+["']?)""")
+"""A tokeniser's special token, or text that stands for a value from elsewhere, such as `" + password + "`."""
+_FIELD = re.compile(
+    r"""(?:(?<![^\s;,"'])|(?<=\\n))
+    (?P<name>[\w.]{0,40}(?:password|passwd|pwd|passphrase|secret|token|(?:account|access|api)_?key)|pass)
+    (?P<equals>[ ]*=(?!=)[ ]*)
+    (?P<value>
+        '(?:[^'\\\n]|\\.)*' | \\?"[^"\n]*" | \{(?:[^}\n]|\}\})*\}     # quoted as in libpq, ADO.NET or ODBC
+        | [^;="'\n$<]+(?=;)                                         # a semicolon ends it, so it may have spaces
+        | (?:[^\s;"'\\]|\\[^\sn"']|(?<!=)["'](?=\w))+
+    )""",
+    re.IGNORECASE | re.VERBOSE,
+)
+"""A field of a connection string, as in `host=db password=abc` or `SERVER=db;PWD=abc`."""
+_ADDRESS_FIELD = re.compile(
+    r"\b(host|server|source|endpoint|dsn|dbname|database|user|username|uid|user id) *= *(\w+ )*[^;\s]*[^,;\s][ ;]",
+    re.IGNORECASE,
+)
+"""A field that shows a text to be a connection string. In code, a comma would follow it."""
+_EXPRESSION = re.compile(r"""[()\[\]`]|^["']|,$""")
+"""What shows a value to be code, unless its line has an address."""
+_QUERY_PARAMETER = re.compile(r"""[?&](?P<name>[\w-]+)=(?P<value>[^\s&#"'\\]+)""")
+_LOGIN = re.compile(r"""(?:jdbc:oracle:\w+:\w+/|\b\w{1,64}:(?=\S{1,128}@(?:tcp|unix)\())(?P<value>[^\s"']+)@""")
+"""The start of Oracle's and of Go's MySQL addresses, which are not URLs."""
+_TEMPLATE = re.compile(r"\{+([A-Za-z_.]*|\d)(![rs])?([\[(}].*)?|%(\(\w+\))?[rs]|\$[{(].*|:[a-z_]+|<[^<>]*>")
+"""A place for a value from elsewhere, in a format string, a shell script or an SQL query."""
 
 
 def is_credential(name: str, value: str) -> bool:
-    """Return whether a variable's name suggests a credential, or its value has a URL with a password or a token."""
-    if _URL_WITH_CREDENTIAL.search(value):
-        return True
+    """Return whether a variable's name suggests a credential, or its value is an address that includes one."""
+    return bool(_URL_WITH_CREDENTIAL.search(value) or find_passwords(value)) or _suggests_credential(name, value)
+
+
+def _suggests_credential(name: str, value: str) -> bool:
     words = _split_words(name)
     if _SWITCH.fullmatch(value) or _ATTRIBUTE.search(words):
         return False
@@ -65,15 +91,61 @@ def _split_words(name: str) -> str:
 
 def is_secret_setting(name: str, value: str) -> bool:
     """Like `is_credential`, for a hyperparameter, an option or a literal. Words such as "key" are common in those."""
-    if KNOWN_TOKEN.search(value) or _URL_WITH_CREDENTIAL.search(value):
+    if KNOWN_TOKEN.search(value) or _URL_WITH_CREDENTIAL.search(value) or find_passwords(value):
         return True
-    if _PLACEHOLDER.fullmatch(value) or not is_credential(name, value):
+    return _is_secret_value(name, value)
+
+
+def _is_secret_value(name: str, value: str) -> bool:
+    if name.upper() == "PWD" and not value.startswith(("/", ".", "~")):  # ODBC's password, and not a directory
+        name = "password"
+    if _PLACEHOLDER.fullmatch(value) or not _suggests_credential(name, value):
         return False
     if _PASSWORD.search(_split_words(name)):
         return not _QUANTITY.fullmatch(value) or "SECRET" not in name.upper()
     if len(value) < MIN_MASKED_LENGTH:
         return False
     return bool(_ALWAYS_SECRET.search(name)) or not _PLAIN_WORDS.fullmatch(value)
+
+
+def find_passwords(text: str) -> list[tuple[int, int]]:
+    """Return the spans of the passwords, keys and signatures in the connection strings and URL queries of a text."""
+    matches = []
+    if "=" in text:
+        matches += filter(_is_secret_field, _FIELD.finditer(text))
+        matches += filter(_is_secret_parameter, _QUERY_PARAMETER.finditer(text))
+    if "@" in text:
+        matches += _LOGIN.finditer(text)
+    return sorted(match.span("value") for match in matches if not _TEMPLATE.fullmatch(_unquote(match["value"])))
+
+
+def _is_secret_field(match: re.Match[str]) -> bool:
+    before = match.string[max(0, match.start() - 200) : match.start()].rpartition("\n")[2]
+    after = match.string[match.end() : match.end() + 200].partition("\n")[0]
+    may_be_code = match["equals"] != "=" or _EXPRESSION.search(match["value"])  # such as an example in a docstring
+    if may_be_code and not _ADDRESS_FIELD.search(f"{before} {after} "):
+        return False
+    return _is_secret_value(match["name"], _unquote(match["value"]).strip("{}"))
+
+
+def _is_secret_parameter(match: re.Match[str]) -> bool:
+    is_signature = match["name"].lower().rpartition("-")[2] in ("sig", "signature")
+    return _is_secret_value("key" if is_signature else match["name"], match["value"])
+
+
+def _unquote(value: str) -> str:
+    return value.strip("\\\"' ")
+
+
+def mask_passwords(text: str) -> str:
+    """Replace what `find_passwords` finds."""
+    parts = []
+    position = 0
+    for start, end in find_passwords(text):
+        if start >= position:  # a query may be part of another field
+            parts += [text[position:start], MASK]
+        position = max(position, end)
+    return "".join([*parts, text[position:]])
 
 
 def is_digest(text: str) -> bool:

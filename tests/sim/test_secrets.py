@@ -23,6 +23,7 @@ class Mine(fedavg.FedAvg):
     class Hyper(fedavg.Hyper):
         api_key: str = ""
         max_tokens: int = 1
+        database: str = ""
 
     async def worker(self, node):
         print("options:", self.hyper, WANDB_API_KEY)
@@ -32,7 +33,8 @@ class Mine(fedavg.FedAvg):
 
 
 def make_project(directory, **sections):
-    project = Project(directory, algorithms=[{"use": MINE, "api_key": f"{KEY}1", "max_tokens": 512}], **sections)
+    entry = {"use": MINE, "api_key": f"{KEY}1", "max_tokens": 512, "database": f"host=db password={KEY}Database"}
+    project = Project(directory, algorithms=[entry], **sections)
     (directory / MINE).write_text(ALGORITHM)
     return project
 

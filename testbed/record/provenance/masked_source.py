@@ -5,13 +5,14 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from testbed.usercode.credentials import KNOWN_TOKEN, MASK, is_secret_setting, mask_text
+from testbed.usercode.credentials import KNOWN_TOKEN, MASK, find_passwords, is_secret_setting, mask_passwords, mask_text
 
 MAX_MASKED_BYTES = 20_000_000
 """Size up to which a file that a run wrote is searched for credentials."""
 _STRING = r"""[rRbBuUfF]{0,2}(?:"{3}.*?"{3}|'{3}.*?'{3}|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*')"""
 _NAME = r"(?<![\w-])(?P<name>[\w-]{1,64})"
 _VALUE = rf"(?P<value>{_STRING}(?:[ \t]*{_STRING})*|\(\s*(?:{_STRING}\s*)+\))"
+_USER = rf"(?:{_STRING}|[\w.]+(?:[(\[][^()\[\]]*[)\]])?)"
 _NAMED_LITERALS = [
     re.compile(pattern, re.DOTALL)
     for pattern in (
@@ -21,18 +22,23 @@ _NAMED_LITERALS = [
         rf"""(?:get|getenv)\(["']{_NAME}["']\)\s+or\s+{_VALUE}""",
         rf"""["'](?P<name>--[\w-]+)["'],\s*(?!["']-){_VALUE}""",
         rf"""["'](?P<name>--[\w-]+)["'],[^()]{{0,200}}?\bdefault\s*=\s*{_VALUE}""",
-        rf"""\b(?P<name>login)\(\s*{_VALUE}""",
-        rf"""\b(?P<name>auth)\s*=\s*\(\s*{_STRING},\s*{_VALUE}""",
+        # login("x"), login("me", "x") and HTTPBasicAuth("me", "x")
+        rf"""\b(?P<name>login|\w*(?:Basic|Digest|Proxy|Ntlm)Auth)\(\s*(?:{_USER},\s*)?{_VALUE}""",
+        # AUTH = ("me", "x"), basic_auth=["me", "x"] and {"credentials": ("me", "x")}
+        rf"""(?<![A-Za-z])(?P<name>(?i:auth|login|creds|credentials))["']?\]?(?::[\w\[\], ]{{1,40}}=|\s*[=:])\s*"""
+        rf"""[(\[]\s*{_USER},\s*{_VALUE}(?=,?\s*[)\]])""",
     )
 ]
-_PASSWORD_ARGUMENTS = ("login", "auth")
+_LOGIN_NAME = re.compile(r"login|\w*auth|creds", re.IGNORECASE)
+_TEXT = re.compile(rf"{_STRING}|#[^\n]*|://[^\s\"']+", re.DOTALL)
+"""A literal, a comment or a URL in a message. Elsewhere in Python, `password=x` is an argument."""
+_CURL_PASSWORD = re.compile(r"""(\bcurl\b.{0,200}? (?:-u|--user)[ =]["']?[^\s:"']+:)[^\s"'{$\\][^\s"'\\]*""")
 _SHELL_WORDS = re.compile(
     r"(?<![\w-])(?P<name>--[\w-]+(?=[ =])|[A-Z][A-Z0-9_]*(?==))[ =]"
     r"""(?P<value>["']?[^\s"'$`;&|<>(){}\\-][^\s"'`;&|<>()\\]*)"""
 )
 _VARIABLE_NAME = re.compile(r"[A-Z]+(_[A-Z]+)+")
 _URL_PASSWORD = re.compile(r"""(://[^/\s:@"']*:)[^/\s"'{$][^/\s"']*(?=@)|(https?://)[^/\s:@?#"'{$]+(?=@)""")
-_URL_PARAMETER = re.compile(r"""[?&](?P<name>[\w-]+)=(?P<value>[^\s&#"']+)""")
 
 
 def read_masked_source(file: Path) -> bytes:
@@ -47,6 +53,7 @@ def list_source_credentials(file: Path) -> set[str]:
     masked = set(re.findall(_STRING, mask_literals(text), re.DOTALL))
     literals = set(re.findall(_STRING, text, re.DOTALL)) - masked
     values = {literal.lstrip("rRbBuUfF").strip("\"'") for literal in literals}
+    values |= {value[start:end].strip("\\\"'{}") for value in values for start, end in find_passwords(value)}
     return {value for value in values if "\n" not in value} | {match[0] for match in KNOWN_TOKEN.finditer(text)}
 
 
@@ -65,21 +72,27 @@ def mask_literals(text: str, *, has_commands: bool = False) -> str:
     """Mask the credentials in code, or in a traceback that quotes it. With `has_commands`, they need no quotes."""
     text = KNOWN_TOKEN.sub(MASK, text)
     text = _URL_PASSWORD.sub(lambda match: (match[1] or match[2]) + MASK, text)
-    text = _URL_PARAMETER.sub(_mask_word, text)
+    text = _CURL_PASSWORD.sub(rf"\1{MASK}", text)
     for pattern in _NAMED_LITERALS:
         text = pattern.sub(_mask_literal, text)
-    return _SHELL_WORDS.sub(_mask_word if has_commands else _mask_option, text)
+    if has_commands:
+        return mask_passwords(_SHELL_WORDS.sub(_mask_word, text))
+    text = _SHELL_WORDS.sub(_mask_option, text)
+    return _TEXT.sub(lambda match: mask_passwords(match[0]), text)
 
 
 def _mask_literal(match: re.Match[str]) -> str:
-    name = "password" if match["name"] in _PASSWORD_ARGUMENTS and "(" in match[0] else match["name"]
+    name = "password" if _LOGIN_NAME.fullmatch(match["name"]) and "(" in match[0] else match["name"]
     parts = re.findall(_STRING, match["value"], re.DOTALL)
     value = "".join(part.lstrip("rRbBuUfF").strip("\"'") for part in parts)
     is_computed = match["value"].startswith("f") and "{" in value
-    if is_computed or MASK in value or _VARIABLE_NAME.fullmatch(value) or not is_secret_setting(name, value):
+    rest = mask_passwords(value) if len(parts) == 1 else value  # a later pass masks just the password in one literal
+    if is_computed or MASK in value or _VARIABLE_NAME.fullmatch(value) or not is_secret_setting(name, rest):
         return match[0]
     line_breaks = "\n" * match["value"].count("\n")
-    return _replace_value(match, f'("{MASK}"{line_breaks})' if line_breaks else f'"{MASK}"')
+    quote = parts[0][-1]  # the literal may be inside another one, which has the other kind of quotes
+    literal = quote + MASK + quote
+    return _replace_value(match, f"({literal}{line_breaks})" if line_breaks else literal)
 
 
 def _mask_word(match: re.Match[str]) -> str:

@@ -5,7 +5,7 @@ import ast
 import pytest
 
 from testbed.paths import ALGORITHMS
-from testbed.record.provenance.masked_source import mask_literals, read_masked_source
+from testbed.record.provenance.masked_source import list_source_credentials, mask_literals, read_masked_source
 
 KEY = "madeup0Key0123"
 
@@ -34,6 +34,35 @@ KEY = "madeup0Key0123"
         'get(url, auth=("me", "{}"))',
         'connect("hf_{0}{0}{0}")',
         '# API_KEY = "{}"',
+        'connect("host=db dbname=trial user=ana password={}")',
+        """connect("host = db password = '{} x' port=1")""",
+        'connect(f"host={{host}} password={}")',
+        'connect("host=db\\npassword={}\\n")',
+        'connect("""\nhost=db\npassword={}\n""")',
+        'connect(\n    "SERVER=db;"\n    "PWD={};"\n)',
+        'connect("DRIVER={{SQL Server}};SERVER=db;UID=ana;PWD={}")',
+        'connect("Server=db;Pwd={{a;{}}};Encrypt=yes")',
+        'connect("Data Source=db;User Id=ana;Password=my ({});")',
+        """connect("Server=db;Password=it's{}")""",
+        'connect("AccountName=a;AccountKey={}==;EndpointSuffix=x")',
+        'connect("cache:6379,password={},ssl=True")',
+        'connect("jdbc:sqlserver://db;user=ana;password={}")',
+        'connect("jdbc:mysql://db/x?user=ana&pwd={}")',
+        'connect("jdbc:oracle:thin:ana/{}@db:1521/x")',
+        'connect("ana:{}@tcp(db:3306)/x")',
+        'connect(uid="ana", pwd="{}")',
+        'os.system("PGPASSWORD={} psql")',
+        'os.system("curl -s -u ana:{} https://example.invalid")',
+        "# psql host=db password={}",
+        'get("https://example.invalid/data.csv?sv=2024-01-01&sig={}")',
+        'get("https://example.invalid/x?X-Amz-Date=1&X-Amz-Signature={}")',
+        'AUTH = ("ana", "{}")',
+        'BASIC_AUTH: tuple[str, str] = (USER, "{}")',
+        'OPTIONS = {{"auth": ["ana", "{}"]}}',
+        'CREDENTIALS = (\n    "ana",\n    "{}",\n)',
+        'HTTPBasicAuth(os.environ["USER"], "{}")',
+        'connect("Server=db;Password=\\"a {}\\"")',
+        'ftp.login("ana", "{}")',
     ],
 )
 def test_credential_is_masked_and_the_code_stays_valid(source):
@@ -62,15 +91,43 @@ def test_credential_is_masked_and_the_code_stays_valid(source):
         'key_file = "secrets/id_25519"',
         '"""Pass --token to log in, or see https://example.invalid/@me."""',
         'parser.add_argument("--token", "-t", help="an access token")',
+        "connect(host=host, password=password)",
+        'f"host={host} password={password} user={config["user"]}"',
+        'f"SERVER={server};PWD={{{password}}}"',
+        '"host=%s password=%s" % login',
+        '"SERVER=db;PWD=" + password + ";UID=ana"',
+        """ "host=db password='" + password + "'" """.strip(),
+        '"UPDATE users SET password = :password WHERE user = :user"',
+        'os.system("PWD=/home/ana PGPASSWORD=$SECRET job max_token=512 pad_token=eos")',
+        '"""Call connect(user=name, password=getpass()), or set\ntoken = tokens[0]\n"""',
+        'vectorize(f, signature="(n),(m)->(k)")',
+        'get("https://example.invalid/x?sig=short&key=name")',
+        'AUTHORS = ("Ana", "Bo2"); AUTH = (user, password); auth = ("basic", "digest", "ntlm")',
     ],
 )
 def test_ordinary_code_is_unchanged(source):
     assert mask_literals(source) == source
 
 
+def test_rest_of_a_connection_string_stays_readable(tmp_path):
+    template = 'A = "host=db password={0} port=1"\nB = "UID=ana;PWD={0};APP=x"\nAUTH = ("ana", "{0}")\n'
+    (tmp_path / "data.py").write_text(template.format(KEY))
+    assert read_masked_source(tmp_path / "data.py").decode() == template.format("<hidden>")
+
+
+def test_password_is_masked_wherever_the_code_prints_it(tmp_path):
+    (tmp_path / "data.py").write_text(f'print(f"host={{host}} password={KEY}")')
+    assert KEY in list_source_credentials(tmp_path / "data.py")
+
+
 def test_built_in_algorithms_are_unchanged():
     for file in ALGORITHMS.glob("*.py"):
         assert read_masked_source(file) == file.read_bytes(), file
+
+
+def test_shell_script_keeps_the_commands_around_a_connection_string():
+    script = 'PGPASSWORD=$SECRET psql; TOKEN=$(cat file); PASSWORD=${{2}}\npsql host=db password={} -l\n'
+    assert mask_literals(script.format(KEY), has_commands=True) == script.format("<hidden>")
 
 
 def test_shell_script_needs_no_quotes_and_keeps_its_encoding(tmp_path):
