@@ -14,6 +14,7 @@ from typing import Any
 from testbed.spec.run import AlgorithmConfig, ProgramSpec, RunSpec
 from testbed.usercode.credentials import MASK, are_different, hash_value, is_credential, is_digest, is_secret_setting
 from testbed.usercode.hidden_globals import PRIVATE_VALUES
+from testbed.usercode.inputs.variables import is_machine_variable
 
 Converter = Callable[[str, str], str]
 """Function from a variable's name and value to the text that replaces the value."""
@@ -33,6 +34,8 @@ _OPTION = re.compile(
 """An option with a literal value, as in `--token abc`, `--token=abc` or Hydra's `wandb.api_key=abc`."""
 _ARGUMENT = re.compile(r"""(?P<name>)(?P<value>[^\s'"$`\\;&|<>()=]+)""")
 """Any word, which may be a URL with a password."""
+_WHOLE_ARGUMENT = re.compile(rf"(?P<name>)(?P<value>{_WORD})", re.VERBOSE)
+"""A word with its quotes, which may be a connection string."""
 
 
 def hash_hidden_values(run: RunSpec) -> RunSpec:
@@ -150,7 +153,7 @@ def _convert_program(program: ProgramSpec, convert: Converter, hidden: frozenset
     env = []
     for entry in program.env:
         name, has_value, value = entry.partition("=")
-        if not has_value and name in os.environ:
+        if not has_value and _is_passed_setting(name):
             env.append(f"{name}={convert(name, os.environ[name])}")
         elif has_value and (name in hidden or _is_hidden(name, value)):
             env.append(f"{name}={convert(name, value)}")
@@ -159,21 +162,28 @@ def _convert_program(program: ProgramSpec, convert: Converter, hidden: frozenset
     return replace(program, run=_convert_command(program.run, convert), env=tuple(env))
 
 
+def _is_passed_setting(name: str) -> bool:
+    """Return whether a variable that is passed by name has a value to hide and compare, unlike a job's number."""
+    return name in os.environ and (not is_machine_variable(name) or is_credential(name, os.environ[name]))
+
+
 def _convert_command(command: str, convert: Converter) -> str:
     """Convert each credential in a command line once, although several patterns may match it."""
-    spans: dict[tuple[int, int], str] = {}
+    spans: dict[tuple[int, int], tuple[str, str]] = {}
     for pattern, is_hidden in (
         (_ASSIGNMENT, _is_hidden),
         (_OPTION, _is_hidden_setting),
         (_ARGUMENT, _is_hidden_setting),
+        (_WHOLE_ARGUMENT, _is_hidden_setting),
     ):
         for match in pattern.finditer(command):
             start, end = match.span("value")
             value = match["value"][1:-1] if match["value"].startswith(("'", '"')) else match["value"]
             if is_hidden(match["name"], value) and all(end <= first or start >= last for first, last in spans):
-                spans[start, end] = convert(match["name"], value)
-    for (start, end), text in sorted(spans.items(), reverse=True):
-        command = command[:start] + text + command[end:]
+                spans[start, end] = match["name"], value
+    # Values are compared in the order of their conversion, and a digest may match another pattern than its value did.
+    for (start, end), (name, value) in sorted(spans.items(), reverse=True):
+        command = command[:start] + convert(name, value) + command[end:]
     return command
 
 

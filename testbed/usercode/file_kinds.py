@@ -9,6 +9,7 @@ from itertools import islice
 from pathlib import Path
 
 from testbed.paths import ALGORITHMS, PACKAGE, get_cache_dir, get_home_dir
+from testbed.usercode.search import is_library_path
 
 MAX_SOURCE_BYTES = 1_000_000
 """Maximum size of a source file. Larger files are inputs only."""
@@ -25,8 +26,8 @@ _PREFIX_ENTRIES = ("bin", "sbin", "etc", "include", "lib", "lib32", "lib64", "li
 """What belongs to an installation prefix. A project may share its directory with a virtual environment."""
 _SYSTEM_PREFIXES = ("/", "/usr", "/usr/local")
 _SYSTEM_PATH = re.compile(r"/(proc|sys|boot|nix|snap|var/(cache|lib|log|run)|run/(?!media$)[^/]+|dev/(?!shm$)[^/]+)")
-_TOOL_DIR = re.compile(
-    r"(site|dist)-packages|node_modules|__pycache__|\.git|\.hg|.+\.(dist|egg)-info|wan-testbed-run-.+"
+_TOOL_ENTRY = re.compile(
+    r"node_modules|__pycache__|\.git(config|ignore|attributes|modules)?|\.hg|.+\.(dist|egg)-info|wan-testbed-run-.+"
 )
 _LIBRARY_FILE = re.compile(r".+\.(so(\.\d+)*|dylib)|openssl\.cnf")
 
@@ -84,7 +85,7 @@ def _has(directory: Path, name: str) -> bool:
 
 
 class UserFileFilter:
-    """Test that separates the user's files from the system, environments, caches and results.
+    """Test that separates the user's files from the system, libraries, environments, caches and results.
 
     Args:
         projects: Directories of the user's code. They count wherever they are, but environments in them do not.
@@ -94,18 +95,24 @@ class UserFileFilter:
     def __init__(self, projects: Iterable[Path], excluded: Iterable[Path] = ()) -> None:
         self._projects = _with_real_paths([*projects, ALGORITHMS])
         self._excluded = _with_real_paths([*excluded, PACKAGE, get_cache_dir(), get_home_dir() / ".cache"])
+        self._installed_projects = list(filter(is_library_path, self._projects))
         self._verdicts: dict[Path, bool] = dict.fromkeys(self._projects, True)
 
     def accepts(self, path: Path) -> bool:
         """Return whether an absolute path is the user's."""
+        if not self._is_in_user_area(path):
+            return False
+        return not is_library_path(path) or any(map(path.is_relative_to, self._installed_projects))
+
+    def _is_in_user_area(self, path: Path) -> bool:
         if path == path.parent:
             return True
         if path not in self._verdicts:
-            self._verdicts[path] = self.accepts(path.parent) and not self._is_foreign(path)
+            self._verdicts[path] = self._is_in_user_area(path.parent) and not self._is_foreign(path)
         return self._verdicts[path]
 
     def _is_foreign(self, path: Path) -> bool:
-        if path in self._excluded or _TOOL_DIR.fullmatch(path.name) or _SYSTEM_PATH.fullmatch(str(path)):
+        if path in self._excluded or _TOOL_ENTRY.fullmatch(path.name) or _SYSTEM_PATH.fullmatch(str(path)):
             return True
         if path.name in _PREFIX_ENTRIES and _is_prefix(path.parent):
             return True

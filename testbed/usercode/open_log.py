@@ -4,6 +4,7 @@ import builtins
 import io
 import json
 import os
+import re
 import socket
 import subprocess
 import sys
@@ -19,6 +20,7 @@ from testbed.usercode.open_monitor import LINK, LIST, MISSED, PAUSED, READ, STAR
 
 _COMMAND = (sys.executable, "-I", "-S", open_monitor.__file__)
 _IGNORED = "ignored"
+_GIT_INDEX = re.compile(r"/\.git/(.+/)?index$")
 _OPEN = io.open
 _labels = ["run"]
 """This process's label, followed by one entry for each active pause."""
@@ -162,6 +164,8 @@ class OpenedFiles:
     """The symbolic links that it resolved, other than its own."""
     listings: dict[str, list[str]] = field(default_factory=dict)
     """The names in each directory when it first listed them."""
+    listed_after_git: set[str] = field(default_factory=set)
+    """Those that Git may have listed. The monitor recognises Git's own opens, except in a guest."""
 
     @classmethod
     def from_events(cls, events: list[OpenEvent]) -> OpenedFiles:
@@ -174,15 +178,20 @@ class OpenedFiles:
                 opened.outputs.add(_resolve_parent(event.path))
                 if event.stamp and os.path.isfile(event.path):  # written through a link
                     opened.outputs.add(os.path.realpath(event.path))
+        has_run_git = False
         for event in events:
+            if event.kind == READ and _GIT_INDEX.search(event.path):
+                has_run_git = True
             path = os.path.realpath(event.path) if "/../" in event.path else os.path.normpath(event.path)
             if event.kind in (READ, UPDATE) and os.path.isfile(path) and not opened.is_output(path):
                 if opened.inputs.setdefault(path, event.stamp) != event.stamp:
                     opened.inputs[path] += f" {event.stamp}"
             elif event.kind == LINK and os.path.islink(path) and _resolve_parent(path) not in opened.outputs:
                 opened.links.add(path)
-            elif event.kind == LIST and not os.path.isfile(path):
-                opened.listings.setdefault(path, list(filter(None, event.stamp.split("/"))))
+            elif event.kind == LIST and path not in opened.listings and not os.path.isfile(path):
+                opened.listings[path] = list(filter(None, event.stamp.split("/")))
+                if has_run_git:
+                    opened.listed_after_git.add(path)
         ignored = {event.path for event in events if event.kind == _IGNORED}
         opened.inputs = {path: stamp for path, stamp in opened.inputs.items() if os.path.realpath(path) not in ignored}
         return opened

@@ -107,6 +107,19 @@ def _list_names(directory: str) -> str:
     return ""
 
 
+def _is_scan_by_git(thread: int, path: str) -> bool:
+    """Return whether Git opens a path by itself, as it does throughout a repository to report its status.
+
+    A file that the command names, as in `git apply fix.patch`, is an input.
+    """
+    with suppress(OSError):
+        if os.path.basename(os.readlink(f"/proc/{thread}/exe")).partition("-")[0] == "git":
+            with open(f"/proc/{thread}/cmdline", "rb") as command:
+                arguments = os.fsdecode(command.read()).split("\0")
+            return os.path.isdir(path) or os.path.basename(path) not in map(os.path.basename, arguments)
+    return False
+
+
 class _EventLog:
     """Writer of one JSON line, [label, kind, path, stamp], for the first access of each kind to a path.
 
@@ -132,6 +145,8 @@ class _EventLog:
         label = self._find_label(thread)
         event = (label, kind, path)
         if label == PAUSED or (event in self._seen and kind != READ):
+            return
+        if kind in (READ, LIST) and _is_scan_by_git(thread, path):
             return
         if kind == LIST:
             self._seen[event] = ""  # an audit hook would otherwise report this listing too
@@ -232,6 +247,8 @@ def _install_filter() -> int:
 def _install_audit_hook(log: _EventLog) -> None:
     def audit(event: str, args: tuple[object, ...]) -> None:
         if event == "open" and isinstance(args[2], int):
+            if args[2] & (UNREPORTED_FLAGS | os.O_ACCMODE) == UNREPORTED_FLAGS | os.O_RDONLY:
+                return
             kind, path = _classify(args[2]), args[0]
         elif event in ("os.rename", "os.link", "os.symlink"):
             kind, path = WRITE, args[1]

@@ -47,6 +47,24 @@ class Gated(FedAvg):
                 select.select([], [], [], 0.2)
         await super().server(node)
 """
+LOGGING = """
+import os, select
+
+from algorithms.fedavg import FedAvg
+
+os.environ["PATH"] += ":/usr/local/cuda/bin"
+
+
+class Logging(FedAvg):
+    '''It logs its job, and waits until a file admits its seed.'''
+
+    async def server(self, node):
+        print("job", os.environ["SLURM_JOB_ID"], "on", os.environ["SLURMD_NODENAME"], os.environ.get("HOSTNAME"))
+        print({name: value for name, value in os.environ.items() if name.startswith("SLURM_")})
+        while not os.path.exists(f"{os.environ['SLURM_SUBMIT_DIR']}/go-{node.seed}"):
+            select.select([], [], [], 0.2)
+        await super().server(node)
+"""
 STRANGER = """
 import socket, ssl, sys, tempfile
 
@@ -206,6 +224,30 @@ def test_cancelled_and_requeued_jobs_keep_finished_runs_and_resume(login):
     assert_nodes_are_clean(login)
     assert len(list_done(login)) == 2 and finished.items() <= list_done(login).items()
     assert "Traceback" not in login.read_logs(), login.read_logs()
+
+
+def test_sweep_that_logs_its_job_finishes_across_three_jobs(login):
+    (login.cwd / "logs_job.py").write_text(LOGGING)
+    sweep = "algorithms: [./logs_job.py]\nseeds: 1..3\nmatrix: {workload.lr: [0.1, 0.2]}\n"
+    (login.cwd / "x.yaml").write_text(EXPERIMENT + sweep)
+    submissions = [
+        f"--nodelist n1 --wrap '{RUN} --jobs 6'",
+        f"--nodes 2 --ntasks 4 --wrap '{RUN} --cluster slurm'",
+        f"--nodelist n2 --cpus-per-task 2 --wrap '{RUN}'",
+    ]
+    finished = {}
+    for seed, options in enumerate(submissions, start=1):
+        job = login.run(f"touch go-{seed}; sbatch --parsable {options}")
+        assert wait_until(lambda: len(list_done(login)) == 2 * seed, 300), login.read_logs()  # noqa: B023
+        if seed < len(submissions):
+            login.run(f"scancel {job}")
+        login.wait_for_jobs()
+        assert finished.items() <= list_done(login).items(), login.read_logs()
+        finished = list_done(login)
+        logs = [path.read_text() for path in login.cwd.glob(f"results/x/*/*/seed={seed}/output.log")]
+        assert len(logs) == 2 and all(f"job {job} on" in log for log in logs)
+    assert "repeating" not in login.read_logs() + login.run(RUN)
+    assert list_done(login) == finished
 
 
 def test_python_tunes_and_adds_seeds_with_custom_data_and_without_locks(login, tmp_path):

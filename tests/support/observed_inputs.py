@@ -1,14 +1,17 @@
 """A project whose algorithm waits for a time that variables and the names in directories decide."""
 
+import subprocess
 from pathlib import Path
 
 from testbed.record.run_dir import RunDir
 from testbed.runner.loading import read_experiment
 from testbed.runner.reuse.staleness import find_pending_runs
 from tests.support.edited_project import MINE, Project
+from tests.support.timeout import TIMEOUT
 
 ALGORITHM = """
 import os
+import subprocess
 import tempfile
 from pathlib import Path
 
@@ -16,12 +19,13 @@ from algorithms.fedavg import FedAvg
 
 HERE = Path(__file__).parent
 os.environ.setdefault("OWN_SETTING", "on")
+subprocess.run(["git", "status", "--short"], cwd=HERE, capture_output=True)
 
 
 class Mine(FedAvg):
     async def worker(self, node):
         tempfile.gettempdir()  # a library reads TEMP
-        os.environ.get("SERVICE_TOKEN")
+        os.environ.get("SERVICE_TOKEN"), os.environ.get("SLURM_JOB_ID")
         delay = float(os.getenv("DEL" + "AY", 0))
         delay += sum(float(value) for name, value in dict(os.environ).items() if name.startswith("EXTRA_"))
         delay += len([name for name in os.listdir(HERE / "shards") if name.endswith(".bin")]) / 10
@@ -57,6 +61,9 @@ def read_first_step(project: Project) -> float:
 
 def check_inputs(project: Project, monkeypatch) -> None:
     """Run the project with a delay of 0.8 s in all, and check what makes it outdated."""
+    (project.directory / "notes").mkdir()
+    (project.directory / "notes/a.md").write_text("Only Git looks here.")
+    subprocess.run("git init -q && git add .", shell=True, cwd=project.directory, check=True, timeout=TIMEOUT)
     variables = {"DELAY": "0.5", "EXTRA_A": "0.2", "SERVICE_TOKEN": "made-up-token-1"}
     for name, value in variables.items():
         monkeypatch.setenv(name, value)
@@ -65,11 +72,12 @@ def check_inputs(project: Project, monkeypatch) -> None:
     assert not is_outdated(project)
     assert "made-up" not in (project.root / "mine/seed=1/env.json").read_text()
 
-    for name, repeats in {"DELAY": True, "EXTRA_B": True, "SERVICE_TOKEN": False, "TEMP": False, "X": False}.items():
+    for name in ("DELAY", "EXTRA_B", "SERVICE_TOKEN", "SLURM_JOB_ID", "TEMP", "X"):
         with monkeypatch.context() as patch:
             patch.setenv(name, "made-up-token-2")
-            assert is_outdated(project) == repeats, name
+            assert is_outdated(project) == (name in ("DELAY", "EXTRA_B")), name
     ignored = ["shards/.hidden", "shards/run.log", "shards/cache", "shards/2.ckpt", "notes.txt", "y.yaml", "plot.py"]
+    ignored += ["notes/b.md"]
     for name in ["shards/b.bin", "shards/more", "b.pause", *ignored]:
         (project.directory / name).touch()
         assert is_outdated(project) == (name not in ignored), name

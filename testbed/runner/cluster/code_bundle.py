@@ -7,7 +7,6 @@ A worker mirrors the client's paths below one directory, so relative paths betwe
 import hashlib
 import os
 import platform
-import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -18,9 +17,9 @@ from testbed.paths import ALGORITHMS
 from testbed.runner.cluster.mirror import Mirror
 from testbed.spec.run import RunSpec
 from testbed.spec.user_files import DATA, list_references, replace_references
-from testbed.usercode.credentials import is_credential
+from testbed.usercode.credentials import is_credential, mask_passwords
 from testbed.usercode.hidden_globals import select_hidden_globals
-from testbed.usercode.inputs.variables import select_variables
+from testbed.usercode.inputs.variables import is_machine_variable, select_variables
 from testbed.usercode.manifest import Dependencies, Manifest, UserFile, trace_reference
 from testbed.usercode.objects.loading import find_objects
 from testbed.usercode.observation import note_inputs
@@ -35,7 +34,6 @@ MAX_INPUT_BYTES = 100_000_000
 """Maximum size of an input that is sent with every run. Larger ones must be on the workers."""
 MAX_DATA_INPUT_BYTES = 1_000_000
 """The same for a dataset's loader, whose settings are sent but whose data is expected on the workers."""
-_MACHINE_VARIABLE = re.compile(r"HOME|USER|LOGNAME|SHELL|PATH|PWD|TMPDIR|HOSTNAME|(LD|XDG|SLURM|DASK|TESTBED)_.*")
 
 
 @dataclass(frozen=True)
@@ -95,18 +93,14 @@ def pack(run: RunSpec) -> list[CodeBundle]:
     return [replace(bundle, dirname=_name_mirror(bundle, bundles)) for bundle in bundles]
 
 
-def is_machine_variable(name: str) -> bool:
-    """Return whether a variable describes a machine, so that a worker keeps its own value."""
-    return bool(_MACHINE_VARIABLE.fullmatch(name))
-
-
 def _select_settings(role: str, reference: str) -> dict[str, str]:
-    """Return the variables that some code reads. A worker has its own credentials."""
+    """Return the variables that some code reads. A worker has its own credentials, but not connection strings."""
     names = Manifest.from_references({role: reference}).variables
     if role == DATA:
         names |= list_loader_variables(reference)
     variables = select_variables(names).items()
-    return {name: value for name, value in variables if not (is_machine_variable(name) or is_credential(name, value))}
+    settings = {name: value for name, value in variables if not is_machine_variable(name)}
+    return {name: value for name, value in settings.items() if not is_credential(name, mask_passwords(value))}
 
 
 def _list_paths(dependencies: Dependencies) -> list[Path]:

@@ -15,10 +15,8 @@ from testbed.record.provenance.collect import (
 )
 from testbed.record.provenance.opened_files import adopt_manifest
 from testbed.record.run_dir import RunDir, serialise_metadata
-from testbed.runner.cluster.code_bundle import is_machine_variable
 from testbed.spec.run import RunSpec
 from testbed.system.signals import defer_signals
-from testbed.usercode.inputs.variables import KEY_PREFIX, rehash_variables
 
 
 def store_results(run: RunSpec, run_dir: RunDir, files: Mapping[str, bytes]) -> None:
@@ -30,9 +28,6 @@ def store_results(run: RunSpec, run_dir: RunDir, files: Mapping[str, bytes]) -> 
     environment = adopt_manifest(json.loads(files.get("env.json", b"{}")), local)
     if "code" in environment:
         _adopt_data_digests(run, environment, local)
-        environment["code"] |= rehash_variables(
-            key for key in environment["code"] if is_machine_variable(key.removeprefix(KEY_PREFIX))
-        )
     files = {**files, **serialise_metadata(run, environment)}
     staging_dir = run_dir.path.with_name(f".{run_dir.path.name}.partial")
     shutil.rmtree(staging_dir, ignore_errors=True)  # left by a command that was killed

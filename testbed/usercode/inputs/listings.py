@@ -64,11 +64,12 @@ def _get_suffix(name: str) -> str:
 
 
 def list_named_files(sources: Iterable[Path]) -> set[str]:
-    """Return the file names that some sources spell out."""
+    """Return the names of files and directories that some sources spell out."""
     names: set[str] = set()
     for source in sources:
         with suppress(OSError):
-            names.update(map(os.path.basename, list_literals(source.name, source.read_bytes())))
+            for literal in list_literals(source.name, source.read_bytes()):
+                names.update(literal.split("/"))
     return names
 
 
@@ -93,6 +94,8 @@ def describe_listings(
     for directory, names in sorted(opened.listings.items()):
         if not _is_input(Path(directory), user_files, code_dirs):
             continue
+        if directory in opened.listed_after_git and _is_unused_in_repository(Path(directory), reads, named):
+            continue
         real_path = os.path.realpath(directory)
         listing = Listing(directory, written=tuple(sorted(writes[real_path])))
         counts = Counter(map(_get_suffix, names))
@@ -105,6 +108,14 @@ def describe_listings(
                 continue
         listings.append(replace(listing, digest=listing.hash_names(names)))
     return listings
+
+
+def _is_unused_in_repository(directory: Path, read_dirs: Iterable[str], named: Collection[str]) -> bool:
+    """Return whether a directory is in a Git repository, and the code neither names it nor read a file below it."""
+    root = next((path for path in (directory, *directory.parents) if os.path.exists(path / ".git")), None)
+    if root is None or any(part in named for part in directory.relative_to(root).parts):
+        return False
+    return not any(f"{path}/".startswith(f"{directory}/") for path in read_dirs)
 
 
 def _list_import_dirs(opened: OpenedFiles, code_dirs: Iterable[Path]) -> set[str]:

@@ -9,11 +9,12 @@ import re
 import sys
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from itertools import filterfalse
 from pathlib import Path
 from types import FrameType
 
 from testbed.paths import ALGORITHMS
-from testbed.usercode.credentials import hash_value, is_credential, is_secret_setting
+from testbed.usercode.credentials import hash_value, is_credential, is_secret_setting, mask_passwords
 from testbed.usercode.observation import note_variable
 from testbed.usercode.search import is_library_path
 
@@ -24,10 +25,21 @@ ALL = "*"
 UNSET = "unset"
 _LOG_PREFIX = ".variables."
 _OVERRIDDEN = re.compile(
-    r"(OMP|MKL|OPENBLAS|VECLIB|ONEDNN|ATEN|NPY|CUBLAS|MALLOC)_\w+|PYTHON[A-Z]+|CUDA_VISIBLE_DEVICES|_"
+    r"(OMP|MKL|OPENBLAS|VECLIB|ONEDNN|ATEN|NPY|CUBLAS|(JE_ARROW_)?MALLOC)_\w+|PYTHON[A-Z]+|CUDA_VISIBLE_DEVICES|_"
     r"|TESTBED_(GLOBAL_|ENTRY_|PACKAGES|PRELOAD|RECORDS_)\w*"
 )
 """The variables that the testbed sets for its own processes."""
+_MACHINE = re.compile(
+    # The account, the session and the installed software
+    r"HOME|USER|LOGNAME|HOSTNAME|SHELL|SHLVL|(OLD)?PWD|TMP(DIR)?|TERM|DISPLAY|TMUX(_PANE)?|LANG|LC_(ALL|CTYPE)|TZ"
+    r"|(SSH|SUDO|XDG|DBUS)_\w+|(?i:(https?|no)_proxy)|PATH|LD_LIBRARY_PATH|VIRTUAL_ENV|CONDA_\w+|CUDA_(HOME|PATH)"
+    r"|TESTBED_(CLUSTER|CONFINE|KERNEL|LOCK_TIMEOUT|PROGRESS|TLS|TOKEN|VENV|\w+_MIRROR)"
+    # The job, under Slurm, PBS, LSF, Grid Engine, HTCondor, Kubernetes, Dask or MPI
+    r"|(SLURMD?|SBATCH|SRUN|SALLOC|PBS|LSF|SGE|_CONDOR|KUBERNETES|DASK|OMPI|PMIX?)_\w+|LSB_(D?JOB\w+|\w*HOSTS|QUEUE)"
+    r"|JOB_ID|NSLOTS|MASTER_(ADDR|PORT)|[A-Z]+_VISIBLE_DEVICES|GPU_DEVICE_ORDINAL"
+)
+_ARRAY_INDEX = re.compile(r"SLURM_ARRAY_TASK_\w+|PBS_ARRAY(ID|_INDEX)|LSB_JOBINDEX\w*|SGE_TASK_\w+")
+"""A job's place in an array, whose purpose is to choose a setting."""
 _NAME_START = re.compile(r"[A-Z][A-Z0-9_]{2,}")
 _SHORT_NAME = re.compile(r"[A-Z][A-Z0-9]?")
 """A name such as LR, with which too many others would start."""
@@ -145,14 +157,20 @@ def select_variables(names: Iterable[str]) -> dict[str, str]:
     return {name: os.environ[name] for name in selected if not _OVERRIDDEN.fullmatch(name)}
 
 
+def is_machine_variable(name: str) -> bool:
+    """Return whether a variable only describes the machine or the job. It is no input, and a worker keeps its own."""
+    return bool(_MACHINE.fullmatch(name)) and not _ARRAY_INDEX.fullmatch(name)
+
+
 def hash_variables(names: Iterable[str]) -> dict[str, str]:
-    """Return the current digest of each variable by its provenance key. A credential has none."""
+    """Return the current digest of each variable by its provenance key, except credentials and the machine's."""
     digests = {}
-    for name in sorted(names):
-        values = select_variables([name])
+    for name in sorted(filterfalse(is_machine_variable, names)):
+        # Another database in a connection string is another input, but a new password is not.
+        values = {key: mask_passwords(value) for key, value in select_variables([name]).items()}
         if name in values and _is_secret(name, values[name]):
             continue
-        settings = [item for item in values.items() if not _is_secret(*item)]
+        settings = [item for item in values.items() if not (_is_secret(*item) or is_machine_variable(item[0]))]
         digests[KEY_PREFIX + name] = hash_value(repr(settings), name) if settings else UNSET
     return digests
 

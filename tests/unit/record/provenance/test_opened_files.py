@@ -17,6 +17,7 @@ from testbed.record.run_dir import RunDir
 from testbed.record.tables import write_rows
 from testbed.runner.reuse.staleness import find_pending_runs
 from testbed.spec.run import AlgorithmConfig, ProgramSpec
+from testbed.usercode.search import find_user_package
 from tests.support.opened_files import READERS, edit, find_readers, plan, write_algorithm_project, write_files
 from tests.support.result_factory import make_run_spec
 from tests.support.timeout import TIMEOUT
@@ -29,8 +30,8 @@ def work_in_empty_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
 
-def begin(command, seed=1):
-    config = AlgorithmConfig("job", "job", programs=(ProgramSpec(command),), folder=str(Path.cwd()))
+def begin(command, seed=1, env=()):
+    config = AlgorithmConfig("job", "job", programs=(ProgramSpec(command, env=env),), folder=str(Path.cwd()))
     run = replace(make_run_spec("job", seed), algorithm=config)
     run_dir = RunDir.for_run(RESULTS, run)
     run_dir.begin(run, collect_environment(None, config) | describe_inputs(run))
@@ -108,6 +109,62 @@ def test_many_inputs_stay_out_of_env_json_but_count(tmp_path):
     with edit(Path(names[-1])):
         assert is_stale(run)
     assert not is_stale(run)
+
+
+@pytest.mark.parametrize(
+    ("script", "changed", "repeats"),
+    [
+        ("git status; git diff", "notes/new.md", False),
+        ("git status; git diff", "notes/a.md", False),
+        ("git status; ls no*", "notes/new.md", True),
+        ("git status; cat no*/a.md", "notes/a.md", True),
+        ("git hash-object no*/a.md", "notes/a.md", True),
+    ],
+)
+def test_what_git_scans_is_no_input(tmp_path, script, changed, repeats):
+    write_files(tmp_path, {"notes/a.md": "1"})
+    subprocess.run("git init -q && git add . && echo 2 > notes/a.md", shell=True, check=True, timeout=TIMEOUT)
+    run, run_dir = execute(f"export GIT_PAGER=cat; {script}")
+    run_dir.finish()
+    Path(changed).write_text("333")
+    assert is_stale(run) == repeats
+
+
+@pytest.mark.parametrize("target", ["libs", "."])
+def test_only_the_files_of_a_record_are_libraries(tmp_path, target):
+    installed = ["tool/__init__.py", "tool/a,b.json", "space/part/__init__.py", "single.py"]
+    own = ["helper.py", "tool/mine.json", "editable/__init__.py"]
+    files = dict.fromkeys([*installed, *own], "")
+    files["tool-1.dist-info/RECORD"] = "".join(f'"{name}",,\n' for name in [*installed, "../../bin/tool"])
+    files["editable-1.dist-info/RECORD"] = "__editable__.editable-1.pth,,\n"
+    write_files(tmp_path / target, files)
+    Path("main.py").write_text("import editable, helper, single, space.part, tool\n")
+    script = f"PYTHONPATH={target} {sys.executable} -BS main.py; cat {target}/tool/*.json"
+    _, run_dir = execute(script)
+    run_dir.finish()
+    entries = json.loads((run_dir.path / "env.json").read_text())["manifest"].values()
+    expected = {tmp_path / "job.sh", tmp_path / "main.py", *(tmp_path / target / name for name in own)}
+    assert {Path(entry["path"]) for entry in entries} == expected
+    found = [name for name in ("helper", "editable", "tool", "space", "single") if find_user_package(name, [target])]
+    assert found == ["helper", "editable"]
+
+
+@pytest.mark.parametrize(("name", "conflicts"), [("SLURM_JOB_ID", False), ("SLURM_ARRAY_TASK_ID", True)])
+def test_a_program_may_be_passed_the_number_of_its_job(name, conflicts, monkeypatch):
+    monkeypatch.setenv(name, "1")
+    run, run_dir = begin("true", env=(name,))
+    monkeypatch.setenv(name, "2")
+    assert bool(run_dir.spec.find_conflicts(run)) == conflicts
+
+
+@pytest.mark.parametrize("word", ["'SERVER=db;PWD={}'", "https://example.invalid/x?sig={}", '"SERVER=$S;PWD={}"'])
+def test_a_connection_string_in_a_command_is_hidden_but_compared(word):
+    command = f"job {word} ftp://me:other@example.invalid"
+    run, run_dir = begin(command.format("madeup0Key1"))
+    assert "madeup0Key" not in (run_dir.path / "spec.yaml").read_text()
+    assert not run_dir.spec.find_conflicts(run)
+    other = replace(run.algorithm, programs=(ProgramSpec(command.format("madeup0Key2")),))
+    assert run_dir.spec.find_conflicts(replace(run, algorithm=other))
 
 
 def test_a_deleted_input_warns(caplog):
