@@ -126,7 +126,7 @@ def test_built_in_algorithms_are_unchanged():
 
 
 def test_shell_script_keeps_the_commands_around_a_connection_string():
-    script = 'PGPASSWORD=$SECRET psql; TOKEN=$(cat file); PASSWORD=${{2}}\npsql host=db password={} -l\n'
+    script = "PGPASSWORD=$SECRET psql; TOKEN=$(cat file); PASSWORD=${{2}}\npsql host=db password={} -l\n"
     assert mask_literals(script.format(KEY), has_commands=True) == script.format("<hidden>")
 
 
