@@ -110,7 +110,7 @@ def _is_secret_value(name: str, value: str) -> bool:
 
 def find_passwords(text: str) -> list[tuple[int, int]]:
     """Return the spans of the passwords, keys and signatures in the connection strings and URL queries of a text."""
-    matches = []
+    matches: list[re.Match[str]] = []
     if "=" in text:
         matches += filter(_is_secret_field, _FIELD.finditer(text))
         matches += filter(_is_secret_parameter, _QUERY_PARAMETER.finditer(text))
