@@ -131,11 +131,14 @@ def select_links(network: Network, event: Event) -> tuple[tuple[str, str], ...]:
 
 def expand_one_off(
     links: SitePairs, rng: np.random.Generator, horizon: float, *, at: float, duration: float = math.inf,
-    flap: float | None = None, slowdown: float = 1.0, **values: float,
+    flap: float | None = None, slowdown: float = 1.0, directed: float = 0.0, **values: float,
 ) -> list[Effect]:  # fmt: skip
-    """Expand a one-off change at time `at`. With `flap`, links toggle between down and up at that interval."""
+    """Expand a one-off change at time `at`. With `flap`, links toggle between down and up at that interval.
+
+    If `directed` is 1, only the direction from the first site of each link to the second changes.
+    """
     end = at + duration
-    effects = [Effect(at, end, a, b, slowdown, directed=False, **values) for a, b in links]
+    effects = [Effect(at, end, a, b, slowdown, directed=bool(directed), **values) for a, b in links]
     if flap is not None:
         num_cycles = math.ceil(max(0.0, min(end, horizon) - at) / (2 * flap))
         starts = [at + 2 * flap * cycle for cycle in range(num_cycles)]

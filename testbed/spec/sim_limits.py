@@ -43,7 +43,7 @@ def list_packet_level_settings(run: RunSpec) -> list[str]:
     disciplines = {channel.qdisc for channel in channels if channel.rate is not None} - {"fifo"}
     used = {
         LOSS: any(0 < loss < 1 for loss in losses),
-        "jitter": any(channel.jitter for channel in channels),
+        "jitter": any(channel.jitter for channel in channels) or any(e.numbers.get("jitter") for e in events),
         **dict.fromkeys(sorted(disciplines), True),
         "ecn": run.network.has_ecn,
         "dctcp": run.tcp.congestion == "dctcp",

@@ -63,6 +63,8 @@ def name_flow(flow: Traffic) -> str:
 
 def name_links(event: Event) -> str:
     """Name the only link of an event, or count its links."""
+    if len(event.links) == 1 and "directed" in event.numbers:
+        return f"the link from {' to '.join(event.links[0])}"
     if len(event.links) == 1:
         return f"the link between {' and '.join(event.links[0])}"
     return f"{len(event.links)} links"
@@ -75,7 +77,8 @@ def _name_change(params: dict[str, float]) -> str:
         return "flapping of"
     if params.get("slow", 1) > 1:
         return "slowdown of"
-    nouns = [noun for key, noun in (("rate", "bandwidth"), ("delay", "delay"), ("loss", "loss")) if key in params]
+    names = {"rate": "bandwidth", "delay": "delay", "loss": "loss", "jitter": "jitter"}
+    nouns = [noun for key, noun in names.items() if key in params]
     return f"change of {join_names(nouns or ['bandwidth'])} on"
 
 

@@ -119,6 +119,8 @@ def _describe_change(numbers: Mapping[str, float]) -> str:
         settings.append(f"a delay of {1e3 * numbers['delay']:g} ms")
     if "loss" in numbers:
         settings.append(f"a packet loss of {100 * numbers['loss']:g}%")
+    if "jitter" in numbers:
+        settings.append(f"a jitter of {1e3 * numbers['jitter']:g} ms")
     if not settings:
         return "restored"
     return f"set to {join_names(settings)}"

@@ -49,9 +49,10 @@ class FinishedProcess:
 
     pid = UNUSED_PID
     returncode = 0
-    kill = terminate = send_signal = __exit__ = do_nothing
+    __exit__ = do_nothing
 
-    def __init__(self, args: Any, **options: Any) -> None:
+    def __init__(self, args: Any, on_wait: Callable[[], None] = do_nothing, **options: Any) -> None:
+        self._on_wait = on_wait
         is_text = any(options.get(key) for key in ("text", "universal_newlines", "encoding", "errors"))
         self.args = args
         self.stdin, self.stdout, self.stderr = (io.StringIO() if is_text else io.BytesIO() for _ in range(3))
@@ -62,26 +63,37 @@ class FinishedProcess:
     def __enter__(self) -> Self:
         return self
 
+    def kill(self, *_: Any) -> None:
+        """End the process, so that waiting for it takes no time."""
+        self._on_wait = do_nothing
+
+    terminate = send_signal = kill
+
     def wait(self, timeout: float | None = None) -> int:
         """Return the exit code."""
+        self._on_wait()
         return self.returncode
 
     poll = wait
 
     def communicate(self, *_: Any, **__: Any) -> tuple[Any, Any]:
         """Return the empty outputs."""
+        self._on_wait()
         return self.stdout.read(), self.stderr.read()
 
 
-def replace_processes(record: Callable[[str], None]) -> None:
-    """Pass commands to `record` instead of running them, and let the script's check for root succeed."""
+def replace_processes(record: Callable[[str], Callable[[], None]]) -> None:
+    """Pass commands to `record` instead of running them, and let the script's check for root succeed.
+
+    `record` returns the function to call if the script waits for the command.
+    """
 
     class RecordedProcess(FinishedProcess):
         def __init__(self, args: Any, *_: Any, **options: Any) -> None:
             super().__init__(args, **options)
             if isinstance(args, list | tuple):
                 args = args[0] if options.get("shell") else shlex.join(map(str, args))
-            record(str(args))
+            self._on_wait = record(str(args))
 
     replace_everywhere(subprocess.Popen, RecordedProcess)
     vars(subprocess)["Popen"] = RecordedProcess
@@ -213,12 +225,12 @@ class Clock:
     def __init__(self) -> None:
         self.slept = 0.0
 
-    def install(self, on_sleep: Callable[[], None]) -> None:
+    def install(self, on_sleep: Callable[[float], None]) -> None:
         """Replace the functions of the `time` module."""
 
         def sleep(seconds: float) -> None:
             self.slept += float(seconds)
-            on_sleep()
+            on_sleep(float(seconds))
 
         replace_everywhere(time.sleep, do_nothing)
         vars(time)["sleep"] = _spare_pools(time.sleep, sleep)

@@ -6,7 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from testbed.spec.importers.mininet.links import read_egress
+from testbed.spec.importers.mininet.history import START, History, Moment, State, combine
+from testbed.spec.importers.mininet.links import read_egress, read_status
 from testbed.spec.importers.mininet.notes import DEPENDENT_SHAPING, SHAPE_PEER, Notes
 from testbed.spec.importers.mininet.queues import Egress
 
@@ -45,11 +46,18 @@ class IngressReader:
             else:
                 self._notes.add("ignored tc commands for devices that get no link's traffic", device, action)
 
-    def apply(self, sent: Egress, receiver: Mapping[str, Any], link: str) -> Egress:
-        """Return a direction of a link, given the shaping at its sender and the interface that receives it."""
-        redirect = self._find_redirect(receiver, link)
+    def read_direction(self, sender: Mapping[str, Any], receiver: Mapping[str, Any], link: str) -> History[Egress]:
+        """Return the states of a direction of a link, given the interfaces that send and receive its traffic."""
+        history = read_egress(sender, self._notes, link)
+        for part in (self._read_ingress(receiver, link), read_status(sender), read_status(receiver)):
+            history = combine(history, part, _join)
+        return history
+
+    def _read_ingress(self, receiver: Mapping[str, Any], link: str) -> History[Egress]:
+        """Return the states of the device, if any, through which an interface passes its arriving traffic."""
+        redirect, later = self._find_redirect(receiver)
         if redirect is None:
-            return sent
+            return [State(START, Egress())]
         device = f"{redirect['device']} on {receiver['namespace']}"
         if device in self._used and device in self._devices:
             text = f"cannot import the limit that several interfaces share (line {redirect['line']})"
@@ -57,22 +65,28 @@ class IngressReader:
         self._used.add(device)
         creation = {"options": {}, "line": redirect["line"]}
         ifb = {"name": device, "is_shaped": False, "options": {}, "steps": [creation, *self._devices.get(device, ())]}
-        return _join(sent, read_egress(ifb, self._notes, link))
+        is_redirected = [State(START, True), *later]
+        return combine(
+            read_egress(ifb, self._notes, link), is_redirected, lambda egress, on: egress if on else Egress()
+        )
 
-    def _find_redirect(self, interface: Mapping[str, Any], link: str) -> _Step | None:
-        """Return the command that sends all arriving traffic to another device, with that `device`."""
+    def _find_redirect(self, interface: Mapping[str, Any]) -> tuple[_Step | None, History[bool]]:
+        """Return the command that sends all arriving traffic to another device, with that `device`.
+
+        Also return the later changes of whether the traffic is redirected.
+        """
         has_qdisc = False
         redirect: _Step | None = None
+        later: History[bool] = []
         for step in interface.get("ingress", ()):
             words = [word for word in step["tc"] if not word.startswith("-")]
             target, verb = words[:2]
             line = f"line {step['line']}"
             if "delete".startswith(verb):
-                if redirect and any(step[key] > redirect[key] for key in ("time", "num_workloads")):
-                    text = f"kept the initial state of links that change later ({line})"
-                    self._notes.add(text, link, 'describe changes over time in "events"')
-                    break
-                redirect = None
+                if not redirect or not any(step[key] > redirect[key] for key in ("time", "num_workloads")):
+                    redirect = None
+                elif not step["is_cleanup"]:
+                    later.append(State(Moment.of_step(step), False, step["line"]))
                 has_qdisc = has_qdisc and "filter".startswith(target)
             elif not "filter".startswith(target):
                 has_qdisc = True
@@ -82,11 +96,13 @@ class IngressReader:
             elif match := _REDIRECTS_ALL.fullmatch(" ".join(words)):
                 if step["is_conditional"]:
                     self._notes.add(DEPENDENT_SHAPING, line)
+                if later and not step["is_cleanup"]:
+                    later.append(State(Moment.of_step(step), True, step["line"]))
                 redirect = redirect or {**step, "device": match["device"]}
             elif "mirror" not in words or {"police", "drop", "redirect"}.intersection(words):
                 text = f"cannot import the tc command on {line} (it does not redirect all traffic to an ifb device)"
                 self._notes.lose_shaping(text, interface["name"], SHAPE_PEER)
-        return redirect
+        return redirect, later
 
 
 def _join(first: Egress, second: Egress) -> Egress:

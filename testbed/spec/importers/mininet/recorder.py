@@ -7,6 +7,7 @@ methods that reach the operating system are replaced. Commands succeed without a
 import builtins
 import importlib
 import inspect
+import math
 import multiprocessing.process
 import re
 import shlex
@@ -18,12 +19,14 @@ import traceback
 from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn
 
-from testbed.spec.importers.mininet import effects
+from testbed.spec.importers.mininet import effects, threads
 from testbed.spec.importers.mininet.effects import do_nothing, replace_everywhere
 from testbed.spec.importers.mininet.shell import Command, split_commands
+from testbed.spec.importers.mininet.timeline import Timeline
 from testbed.system.mininet_import import import_mininet
 
 import_mininet()
@@ -49,7 +52,7 @@ _COMMAND_WRAPPERS = (
 )
 """Functions of Mininet that pass on their caller's command."""
 _SYSTEM_METHODS = (
-    "checkSetup setup init start stop terminate cleanup checkListening mountPrivateDirs sendInt write attach "
+    "checkSetup setup init start stop terminate cleanup checkListening mountPrivateDirs write attach "
     "cgroupSet checkRtGroupSched"
 )
 _DEFAULT_OPTIONS = ("isSwitch", "inNamespace", "listenPort", "batch", "cls", "ip")
@@ -105,6 +108,7 @@ class Recorder:
         locate: Returns the file and line that the script is executing.
         finish: Ends the process when the network is complete, or with the reason why the script cannot continue.
         count_host: Called for every new host.
+        may_shape: Returns whether the function with a given name may change a link.
     """
 
     def __init__(
@@ -112,10 +116,12 @@ class Recorder:
         locate: Callable[[], tuple[str, int | None]],
         finish: Callable[[str], NoReturn],
         count_host: Callable[[], None],
+        may_shape: Callable[[str], bool],
     ) -> None:
         self.locate = locate
         self.finish = finish
         self.count_host = count_host
+        self.may_shape = may_shape
         self.nodes: dict[str, Any] = {}
         self.added: list[str] = []
         """Names of the nodes up to the last `Topo`, as the script adds them. Mininet sorts those of a `Topo`."""
@@ -125,6 +131,8 @@ class Recorder:
         """Calls of `config` and tc commands, by interface."""
         self.ingress_steps: dict[Any, list[dict[str, Any]]] = defaultdict(list)
         """The tc commands for arriving traffic, by interface."""
+        self.status_steps: dict[Any, list[dict[str, Any]]] = defaultdict(list)
+        """The commands that bring an interface up or down."""
         self.device_steps: dict[str, list[dict[str, Any]]] = defaultdict(list)
         """The tc commands for other devices, such as an ifb, by names such as "ifb0 on h1"."""
         self.skipped: dict[str, dict[str, None]] = defaultdict(dict)
@@ -135,6 +143,11 @@ class Recorder:
         self.arp_entries: dict[str, set[str]] = defaultdict(set)
         """Arguments of the commands that add ARP entries, by node."""
         self.clock = effects.Clock()
+        self.timeline = Timeline()
+        self.awaited: dict[Any, Callable[[], None]] = {}
+        """The function that waits for the command in each node's shell."""
+        self.is_in_thread = False
+        self.num_unfinished = 0
         self.is_started = False
         self.started_switches: set[str] = set()
         self.num_workloads = 0
@@ -148,7 +161,7 @@ class Recorder:
         self._patch_utilities()
         for cls in (threading.Thread, multiprocessing.process.BaseProcess):
             self._skip_background_tasks(cls)
-        self.clock.install(self._note_progress)
+        self.clock.install(self._wait)
         effects.replace_processes(lambda text: self._record(None, text))
         effects.protect_files(scratch)
         signal.signal(signal.SIGALRM, lambda *_: self.finish("it keeps waiting"))
@@ -168,13 +181,19 @@ class Recorder:
 
         def send_command(node: Any, *args: Any, **_: Any) -> None:
             words = args[0] if args and isinstance(args[0], list) else args
-            self._record(node, " ".join(map(str, words)))
+            self.awaited[node] = self._record(node, " ".join(map(str, words)))
+
+        def wait_for_output(node: Any, *_: Any, **__: Any) -> str:
+            self.awaited.pop(node, do_nothing)()
+            return ""
 
         def popen(node: Any, *args: Any, **options: Any) -> effects.FinishedProcess:
             words = list(map(str, args[0] if isinstance(args[0], list) else args))
             text = words[0] if len(words) == 1 else shlex.join(words)
             self._record(node, f"{text} &")
-            return effects.FinishedProcess(words, **options)
+            duration = sum(command.duration for command in split_commands(text))
+            wait = partial(self.timeline.wait_until, self.timeline.now + duration, is_use=duration > 0)
+            return effects.FinishedProcess(words, wait, **options)
 
         for cls in (*vars(mininet.node).values(), *vars(nodelib).values()):
             if isinstance(cls, type) and issubclass(cls, Node):
@@ -183,6 +202,8 @@ class Recorder:
                 cls.connected = lambda _: True  # type: ignore[attr-defined]
         Node.startShell = start_shell
         Node.sendCmd = send_command
+        Node.waitOutput = wait_for_output
+        Node.sendInt = lambda node, *_, **__: self.awaited.update({node: do_nothing})
         Node.popen = CPULimitedHost.popen = popen
         Node.monitor = Node.read = Node.readline = lambda *_, **__: ""
         CPULimitedHost.setCPUFrac = lambda node, f, sched=None: node.params.update(cpu=f if f > 0 else None)
@@ -240,6 +261,7 @@ class Recorder:
         def start_network(net: Any) -> None:
             start(net)
             self.is_started = True
+            self.timeline.start_network()
             self._note_progress()
 
         def record_mac() -> str:
@@ -249,6 +271,8 @@ class Recorder:
 
         def iperf(*_: Any, l4Type: str = "TCP", **__: Any) -> list[str]:
             self.num_workloads += 1
+            self.timeline.start_program(self.timeline.now)
+            self.timeline.wait()
             self.skipped["harmless"]["iperf"] = None
             return ["0 Mbits/sec"] * (2 if l4Type == "TCP" else 3)
 
@@ -260,13 +284,13 @@ class Recorder:
         def open_cli(*_: Any, script: str | None = None, **__: Any) -> None:
             self.is_started = True
             self.num_workloads += 1
-            self._note_progress()
+            self._wait(math.inf)
             if script:
                 self.skipped["command"][str(script)] = None
 
         def ping(*_: Any, **__: Any) -> float:
             self.clock.slept += PING_TIME
-            self._note_progress()
+            self._wait(0.0)
             return 0.0
 
         def ping_full(*_: Any, **__: Any) -> list[Any]:
@@ -277,6 +301,10 @@ class Recorder:
             if self.links:
                 self.finish("")
 
+        def pause() -> None:
+            self.timeline.wait()
+            stop()
+
         def set_static_arp(_: Any) -> None:
             self.has_static_arp = True
 
@@ -285,7 +313,8 @@ class Recorder:
         Mininet.buildFromTopo = build_from_topo
         Mininet.start = start_network
         CLI.__init__ = open_cli
-        Mininet.stop = vars(signal)["pause"] = stop
+        Mininet.stop = stop
+        vars(signal)["pause"] = pause
         Mininet.init = Mininet.startTerms = Mininet.runCpuLimitTest = do_nothing
         Mininet.randMac = staticmethod(record_mac)
         Mininet.ping = ping
@@ -298,12 +327,17 @@ class Recorder:
     def _patch_utilities(self) -> None:
         def run(*args: Any, **_: Any) -> tuple[str, str, int]:
             Node.sendCmd(None, *args)
-            return "", "", 0
+            return Node.waitOutput(None), "", 0
 
+        def monitor(*_: Any, **__: Any) -> list[Any]:
+            self.timeline.wait()
+            return []
+
+        replace_everywhere(util.pmonitor, monitor)
         replace_everywhere(util.errRun, run)
         replace_everywhere(util.numCores, lambda: 1)
         replace_everywhere(util.waitListening, lambda *_, **__: True)
-        for function in (util.pmonitor, term.makeTerm, term.runX11):
+        for function in (term.makeTerm, term.runX11):
             replace_everywhere(function, lambda *_, **__: [])
         for function in (util.makeIntfPair, util.fixLimits, moduledeps.pathCheck, mininet.clean.cleanup):
             replace_everywhere(function, do_nothing)
@@ -319,94 +353,172 @@ class Recorder:
         return call
 
     def _skip_background_tasks(self, cls: Any) -> None:
-        """Skip the threads or processes that the script starts, whose order would not repeat."""
+        """Skip the script's threads or processes, whose order would not repeat. Only their changes of links count."""
         real_start = cls.start
 
         def start(task: Any) -> None:
             if not is_user_file(sys._getframe(1).f_code.co_filename):
                 real_start(task)
                 return
-            task.join = task.terminate = task.kill = do_nothing
-            self.skipped["task"][getattr(task._target, "__name__", type(task).__name__)] = None
+            function = getattr(task, "function", task._target)  # the former is a Timer's
+            name = getattr(function, "__name__", type(task).__name__)
+            task.terminate = task.kill = do_nothing
+            task.join = lambda *_, **__: self.timeline.wait()
+            if self.may_shape(name) and not self.is_in_thread and self.num_unfinished < threads.MAX_UNFINISHED:
+                self._observe_task(task, name)
+            else:
+                self.timeline.start_program(self.timeline.now)
+                self.skipped["task" if self.may_shape(name) else "harmless task"][name] = None
 
         cls.start = start
+
+    def _observe_task(self, task: Any, name: str) -> None:
+        """Record the steps of a thread or process that may change links."""
+        lists = self._list_step_lists()
+        start = self.timeline.now
+
+        def prepare(finish: threads.Finish) -> None:
+            self.finish = finish
+            self.is_in_thread = True
+            self.skipped.clear()
+            for steps in lists:
+                steps.clear()
+
+        def describe(reason: str) -> dict[str, Any]:
+            has_omissions = any(category != "harmless" for category in self.skipped)
+            has_other_devices = len(self._list_step_lists()) != len(lists)
+            return {"steps": lists, "is_complete": not (reason or has_omissions or has_other_devices)}
+
+        result = threads.observe(task, prepare, describe) or {"steps": [], "is_complete": False}
+        for steps, added in zip(lists, result["steps"], strict=False):
+            steps += added
+        if not any(result["steps"]):
+            self.timeline.start_program(start)
+        if not result["is_complete"]:
+            self.num_unfinished += 1
+            self.skipped["task"][name] = None
+
+    def _list_step_lists(self) -> list[list[dict[str, Any]]]:
+        """Return the lists of steps of all interfaces and other devices."""
+        lists = list(self.device_steps.values())
+        for link in self.links:
+            for steps in (self.steps, self.ingress_steps, self.status_steps):
+                lists += [steps[link.intf1], steps[link.intf2]]
+        return lists
+
+    def _wait(self, seconds: float) -> None:
+        self.timeline.wait(seconds)
+        self._note_progress()
 
     def _note_progress(self) -> None:
         self.num_repeats += 1
         if self.num_repeats > MAX_REPEATS + 20 * len(self.links):
             self.finish("it loops without end")
         if self.is_started:
-            signal.alarm(IDLE_TIMEOUT)
+            signal.alarm(threads.IDLE_TIMEOUT if self.is_in_thread else IDLE_TIMEOUT)
 
-    def _record(self, node: Any, text: str) -> None:
-        """Record a command line of a node, or of the machine itself if `node` is None."""
+    def _record(self, node: Any, text: str) -> Callable[[], None]:
+        """Record a command line of a node, or of the machine itself if `node` is None. Return how to wait for it."""
         if not (_is_called_by_script() or re.search(r"\btc\s", text)):  # a library may shape links for the script
-            return
+            return do_nothing
         self._note_progress()
         previous: Command | None = None
         is_compound = False
+        time = end = self.timeline.now
+        ends_with_wait = False
         for command in split_commands(text):
+            if node and command.is_program:
+                time = self.timeline.start_program(time)  # the first program restarts a clock that had become unknown
+                end = min(end, time)
             is_compound = is_compound or command.is_compound
-            is_harmless = command.is_harmless
-            if command.program == "tc" and command.device and not is_harmless:
-                self._record_tc(node, command, previous, is_compound)
+            if command.program == "tc" and command.device and not command.is_harmless:
+                self._record_tc(node, command, previous, is_compound, time)
                 previous = command
-                continue
-            previous = None
-            if command.shapes:
-                self.skipped["shaping"][f"{command.program} on line {self.locate()[1]}"] = None
-            elif command.wraps_tc:
-                self.skipped["wrapped"][f"line {self.locate()[1]}"] = None
-            elif not is_harmless:
-                self.skipped["command"][command.label] = None
-            elif node and command.sets_arp_entry:
-                self.arp_entries[node.name].update(command.arguments)
-            elif command.program[:1].isalnum():
-                self.skipped["harmless"][command.program] = None
-            if command.program == "ping":
-                self.clock.slept += PING_TIME
-            elif command.program == "sleep":
-                with suppress(ValueError, IndexError):
-                    self.clock.slept += float(command.arguments[0])
-            if node and command.enables_forwarding:
-                self.routers.add(node.name)
-            if node and command.is_workload:
-                self.num_workloads += 1
+            else:
+                previous = None
+                self._record_other(node, command, time)
+            if command.duration or command.program == "ping":
+                self.timeline.note_use()
+            time += command.duration
+            if command.terminator == "&":  # the shell continues without waiting
+                time = end
+            elif command.terminator:
+                end = time
+                ends_with_wait = command.duration > 0
+        return partial(self.timeline.wait_until, end, is_use=ends_with_wait)
 
-    def _record_tc(self, node: Any, command: Command, previous: Command | None, is_compound: bool) -> None:
+    def _record_other(self, node: Any, command: Command, time: float) -> None:
+        """Record a command that is not one of tc's for a device."""
+        if (status := command.link_status) and (interface := self._find_interface(node, status[0])):
+            self.status_steps[interface].append(self._stamp({"is_up": status[1]}, time))
+            return
+        if command.shapes:
+            self.skipped["shaping"][f"{command.program} on line {self.locate()[1]}"] = None
+        elif command.wraps_tc:
+            self.skipped["wrapped"][f"line {self.locate()[1]}"] = None
+        elif not command.is_harmless:
+            self.skipped["command"][command.label] = None
+        elif node and command.sets_arp_entry:
+            self.arp_entries[node.name].update(command.arguments)
+        elif command.program[:1].isalnum():
+            self.skipped["harmless"][command.program] = None
+        if command.program == "ping":
+            self.clock.slept += PING_TIME
+        elif command.program == "sleep":
+            with suppress(ValueError, IndexError):
+                self.clock.slept += float(command.arguments[0])
+        if node and command.enables_forwarding:
+            self.routers.add(node.name)
+        if node and command.is_workload:
+            self.num_workloads += 1
+
+    def _record_tc(self, node: Any, command: Command, previous: Command | None, is_compound: bool, time: float) -> None:
         """Record a tc command. `previous` is the command before it on its line, if that also changes a qdisc."""
         follows_tc = previous is not None and previous.device == command.device
         # The failure of any tc command but a deletion has its own warning.
         follows_success = previous is not None and not {"del", "delete"}.intersection(previous.arguments)
         is_conditional = command.is_fallback or (command.needs_success and not follows_success)
-        if node and node.inNamespace:
-            owners = [node]
-        else:
-            owners = [other for other in self.nodes.values() if not other.inNamespace]
         step = {
             "tc": command.arguments,
             "is_fallback": command.is_fallback,
             "is_conditional": is_conditional or is_compound,
             "follows_tc": follows_tc and not is_compound,
         }
+        interface = self._find_interface(node, command.device)
+        if interface is None:
+            self.device_steps[f"{command.device} on {_name_namespace(node)}"].append(self._stamp(step, time))
+            return
+        steps = self.ingress_steps if command.is_ingress else self.steps
+        steps[interface].append(self._stamp(step, time))
+        owner = interface.node
+        if isinstance(owner, OVSSwitch) and not self.is_started and owner.name not in self.started_switches:
+            self.skipped["early"][interface.name] = None
+
+    def _find_interface(self, node: Any, device: str) -> Any:
+        """Return the end of a link that has this name in a node's namespace, or None."""
+        if node and node.inNamespace:
+            owners = [node]
+        else:
+            owners = [other for other in self.nodes.values() if not other.inNamespace]
         for owner in owners:
-            interface = owner.nameToIntf.get(command.device)
+            interface = owner.nameToIntf.get(device)
             if interface and interface.link:
-                steps = self.ingress_steps if command.is_ingress else self.steps
-                steps[interface].append(self._stamp(step))
-                if isinstance(owner, OVSSwitch) and not self.is_started and owner.name not in self.started_switches:
-                    self.skipped["early"][interface.name] = None
-                return
-        self.device_steps[f"{command.device} on {_name_namespace(node)}"].append(self._stamp(step))
+                return interface
+        return None
 
     def _add_step(self, interface: Any, **step: Any) -> None:
-        self.steps[interface].append(self._stamp(step))
+        self.steps[interface].append(self._stamp(step, self.timeline.now))
 
-    def _stamp(self, step: dict[str, Any]) -> dict[str, Any]:
-        return {**step, "line": self.locate()[1], "time": self.clock.slept, "num_workloads": self.num_workloads}
+    def _stamp(self, step: dict[str, Any], time: float) -> dict[str, Any]:
+        """Add its line and time to a step. `time` and `num_workloads` decide whether it is part of the set-up."""
+        step = {**step, "line": self.locate()[1], "time": self.clock.slept, "num_workloads": self.num_workloads}
+        return step | self.timeline.stamp(time) | {"is_in_thread": self.is_in_thread}
 
     def describe(self) -> dict[str, Any]:
         """Return the nodes and links, in the format of `script.py`'s reply, and what was skipped."""
+        for steps in self._list_step_lists():
+            for step in steps:
+                self.timeline.resolve(step)
         links = []
         for link, (file, line) in self.links.items():
             ends = (link.intf1, link.intf2)
@@ -466,6 +578,7 @@ class Recorder:
             "is_shaped": isinstance(interface, TCIntf),
             "options": custom,
             "steps": self.steps[interface],
+            "status": self.status_steps[interface],
             "ingress": self.ingress_steps[interface],
             "namespace": _name_namespace(interface.node),
         }

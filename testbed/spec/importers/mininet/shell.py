@@ -1,11 +1,12 @@
 """The command line of a Mininet script, and the shell commands that it issues. Nothing is executed or expanded."""
 
+import math
 import os
 import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 SHAPING_TEXT = re.compile(
     r"\b(qdisc|class|filter)\W+(add|change|replace|del(ete)?)\b|\btc (qdisc|class) [{%]"
@@ -19,6 +20,10 @@ _HOUSEKEEPING = re.compile(
     r"arp|cat|cd|chmod|clear|cp|echo|export|grep|ifconfig|ip|kill|killall|ls|mkdir|mn|modprobe|ping|pkill|rm|route"
     r"|sleep|sysctl|tcpdump|touch|true|wait|which|xterm"
 )
+_INSTANT = re.compile(r"date|hostname|id|netstat|printf|ps|pwd|ss|test|ulimit|uname|whoami")
+_ENDLESS = ("tcpdump", "wait", "xterm")
+_SECONDS = {"": 1, "s": 1, "m": 60, "h": 3600, "d": 86_400}
+_SETS_STATUS = re.compile(r"(ifconfig|ip l\w* set( dev)?) (?P<device>\S+) (?P<status>up|down)")
 _CONFIGURATION = re.compile(r"ethtool|iptables|brctl|ovs-\w+|tc")
 _AFFECTS_TRAFFIC = re.compile(r"\b(down|mtu|txqueuelen|initcwnd|nexthop|netns exec|tcp_\w+|mptcp\w*|[rw]mem_\w+)\b")
 _CHANGES_NETWORK = re.compile(
@@ -52,6 +57,8 @@ class Command:
     is_background: bool = False
     path: str = ""
     """The program as the script spells it."""
+    terminator: str = ""
+    """`;` or `&` if the command is the last of a list whose members are joined by `&&`, `||` or pipes."""
 
     def __str__(self) -> str:
         return " ".join((self.program, *self.arguments))
@@ -111,6 +118,30 @@ class Command:
     def is_workload(self) -> bool:
         """Whether the command may use the network, rather than set it up."""
         return not (_HOUSEKEEPING.fullmatch(self.program) or _CONFIGURATION.fullmatch(self.program))
+
+    @property
+    def is_program(self) -> bool:
+        """Whether the command is a workload that takes time."""
+        return self.is_workload and not _INSTANT.fullmatch(self.program)
+
+    @property
+    def duration(self) -> float:
+        """Seconds that the command takes; infinite if that is unknown."""
+        text = " ".join(self.arguments)
+        if self.program == "sleep":
+            match = re.fullmatch(r"(\d+\.?\d*|\.\d+)([smhd]?)", text)
+            return float(match[1]) * _SECONDS[match[2]] if match else math.inf
+        if self.program == "ping":
+            count = re.search(r"(?<!\S)-[a-zA-Z]*c ?(\d+)", text)
+            interval = re.search(r"(?<!\S)-i ?(\d+\.?\d*|\.\d+)", text)
+            return (int(count[1]) - 1) * float(interval[1] if interval else 1) if count else math.inf
+        return math.inf if self.is_program or self.program in _ENDLESS else 0.0
+
+    @property
+    def link_status(self) -> tuple[str, bool] | None:
+        """The device that the command only brings up or down, and whether it is then up."""
+        match = _SETS_STATUS.fullmatch(str(self))
+        return (match["device"], match["status"] == "up") if match else None
 
     @property
     def enables_forwarding(self) -> bool:
@@ -180,8 +211,12 @@ def split_commands(text: str) -> Iterator[Command]:
             continue
         if words:
             program = os.path.basename(words[0])
+            terminator = token if token in (";", "&") else ""
             if program in ("sh", "bash") and words[1:2] in (["-c"], ["-lc"]):
-                yield from split_commands(" ".join(words[2:]))
+                inner = list(split_commands(" ".join(words[2:])))
+                if terminator == "&":  # all of them run in the background, one after another
+                    inner = [replace(command, terminator="&" if command is inner[-1] else "") for command in inner]
+                yield from inner
             else:
                 yield Command(
                     program,
@@ -190,6 +225,7 @@ def split_commands(text: str) -> Iterator[Command]:
                     needs_success=separator == "&&",
                     is_background=token == "&",
                     path=words[0],
+                    terminator=terminator,
                 )
         words = []
         separator = token

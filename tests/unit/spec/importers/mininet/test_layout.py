@@ -147,17 +147,16 @@ def test_loop_without_a_detour_warns_only_if_stp_could_block_it(prefix, warns):
 
 
 @pytest.mark.parametrize(
-    ("before", "advice", "rate"),
+    ("before", "rate", "times"),
     [
-        ("time.sleep(9)", "", 2e6),
-        ("time.sleep(10)", "shorten the wait to under 10 s", 20e6),
-        ("port.config(bw=5); time.sleep(1)", "remove the wait", 5e6),
-        ("net.iperf(); time.sleep(10)", "sw2; describe changes", 20e6),
+        ("time.sleep(9)", 2e6, []),
+        ("time.sleep(10)", 20e6, [10]),
+        ("port.config(bw=5); time.sleep(1)", 5e6, [1]),
     ],
 )
-def test_advice_on_a_later_change_depends_on_what_precedes_it(before, advice, rate):
-    write(BRANCHES, f"{MAIN}; port = net.links[1].intf1; {before}; port.config(bw=2)")
-    assert read().runs[0].network.links[0].forward.rate == rate
-    warnings = "".join(list_warnings())
-    assert advice in warnings
-    assert bool(warnings) == bool(advice)
+def test_change_applies_from_the_start_only_after_a_short_first_wait(before, rate, times):
+    write(BRANCHES, f"{MAIN}; port = net.links[1].intf1; {before}; port.config(bw=2); time.sleep(60)")
+    run = read().runs[0]
+    assert run.network.links[0].forward.rate == rate
+    assert [event.start for event in run.events] == times
+    assert not list_warnings()

@@ -145,19 +145,16 @@ def test_commands_and_changes_to_files_have_no_effect() -> None:
 @pytest.mark.parametrize(
     ("source", "warning"),
     [
-        ("time.sleep(3600); h1.intf().config(bw=1)", "change later (line 10): h1 to s1"),
-        ("CLI(net); h1.cmd('tc qdisc del dev h1-eth0 root')", "change later"),
         ("h1.cmd('tc qdisc add dev h1-eth0 root handle 1: netem rate 1mbit')", '"add" fails'),
-        ("CLI(net); h1.cmd('tc qdisc add dev h1-eth0 root netem rate 1mbit')", "change later"),
         ("h1.cmd('for d in h1-eth0; do tc qdisc del dev $d root; done')", "shell constructs: line 10"),
         ("h1.cmd('tc qdisc add dev ifb0 root netem rate 1mbit')", "get no link's traffic: ifb0 on h1"),
         ("h1.cmd('sysctl -w net.ipv4.tcp_congestion_control=bbr')", "tcp_congestion_control"),
         ("os.system('ovs-vsctl del-port s1-eth1')", "not run: ovs-vsctl"),
         ("h1.popen('iperf -u -c 10.0.0.2')", "not run: iperf"),
         ("h1.cmd('tc qdisc add dev eth0 root netem rate 1mbit')", "eth0 on h1"),
-        ("net.configLinkStatus('h1', 's1', 'down'); h1.cmd('./shape.sh')", "not run: ifconfig down, shape.sh"),
+        ("h1.cmd('ifconfig eth0 down'); h1.cmd('./shape.sh')", "not run: ifconfig down, shape.sh"),
         ("net['s1'].dpctl('add-flow', 'actions=drop')", "not run: ovs-ofctl"),
-        ("threading.Thread(target=h1.intf().config, args=[1]).start()", "not started"),
+        ("threading.Thread(target=lambda: h1.cmd('./shape.sh')).start()", "not run in full"),
         ("while True: time.sleep(1)\nh2.intf().config(bw=1)", "loops without end"),
         (
             "try: float(h1.cmd('cat rtt')); h2.intf().config(bw=1)\nfinally: net.stop()",
