@@ -9,14 +9,12 @@ if TYPE_CHECKING:
 
 
 class ProgressTimeout(float):
-    """Seconds for which virtual time may stand still while no gradient or evaluation advances."""
+    """Seconds for which virtual time may stand still while no gradient, evaluation or program's output advances."""
 
 
 DEFAULT_TIMEOUT = ProgressTimeout(3600)
 
 
 def restarts_on_progress(timeout: float, run: RunSpec) -> bool:
-    """Return whether a timeout counts from the run's last progress. For programs and in real time, it never does."""
-    if run.algorithm.programs or ENGINES[run.engine].real_time:
-        return False
-    return isinstance(timeout, ProgressTimeout)
+    """Return whether a timeout counts from the run's last progress. In real time, it never does."""
+    return isinstance(timeout, ProgressTimeout) and not ENGINES[run.engine].real_time

@@ -4,8 +4,7 @@ htb releases a packet at the start of its transmission, and makes the next one w
 lacks only the time of its last packet. The sender puts the last segment in a packet of its own, and the receiver waits
 until the slowest port would have transmitted it. This adds no segment, so windows, losses and traffic stay the same.
 
-A netem behind each htb would also serve programs. However, each hop would then wait for a whole GSO packet, and packets
-of one segment double the CPU time of a bulk transfer.
+Programs get the same from `testbed.network.wires`, which costs more CPU time.
 """
 
 import math

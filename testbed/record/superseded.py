@@ -2,7 +2,7 @@
 
     <label>/seed=1/                              the current run
     <label>/rerun-seed1/                         an in-progress or failed rerun
-    <label>/superseded/seed1-20260102T030405Z/   a replaced run, with a timestamp
+    <label>/superseded/seed1-20260102T030405Z/   a replaced run, or a failed one with files, with a timestamp
 
 The swap consists of two renames. If the process is killed before or between them, both runs are intact, and the
 next command finds the finished `rerun-seed1` and completes the swap.

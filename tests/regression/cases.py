@@ -323,6 +323,13 @@ CASES: dict[str, Case] = {
         "programs": {"program": [{"run": "sh start.sh", "on": "w1"}]},
         "horizon": {"time": "5 s"},
     },
+    "virtual.programs.small_messages": {
+        **VIRTUAL,
+        "algorithms": None,
+        "network": {"links": LINK | {"bandwidth": "200 kbit/s"}},
+        "programs": {"program": [{"run": "bash connect.sh", "on": "w1"}]},
+        "horizon": {"time": "5 s"},
+    },
     "virtual.programs.timing_only": {
         **VIRTUAL,
         "algorithms": None,

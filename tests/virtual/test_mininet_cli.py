@@ -52,6 +52,11 @@ def test_iperf3_finishes_although_it_polls(kernel: Path, tmp_path: Path) -> None
     assert float(rate) == pytest.approx(10 * 1448 / 1514, rel=0.06)  # less slow start
 
 
+def compute_ping_time(*rates: float) -> float:
+    """Return the milliseconds in which links of so many Mbit/s transmit a request of 98 bytes, and its reply."""
+    return sum(2 * 8 * 98 / rate / 1e3 for rate in rates)
+
+
 def read_rtt(text: str) -> float:
     return float(re.findall(r"time=([\d.]+) ms", text)[-1])
 
@@ -85,7 +90,7 @@ def replies(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[str,
 def test_uses_the_scripts_names_and_directory(replies: dict[str, str]) -> None:
     assert replies["links"].startswith("s2-eth7<->s1-eth1 (OK OK) \nh1-eth0<->s1-eth2")
     assert "topo.py" in replies["directory"]
-    assert read_rtt(replies["router"]) == pytest.approx(2 * (7 + 20), abs=0.2)
+    assert read_rtt(replies["router"]) == pytest.approx(2 * (7 + 20) + compute_ping_time(5, 10), abs=0.2)
 
 
 def test_iperf(replies: dict[str, str]) -> None:
@@ -96,9 +101,9 @@ def test_iperf(replies: dict[str, str]) -> None:
 
 def test_links_come_back_one_by_one(replies: dict[str, str]) -> None:
     assert replies["up"] == replies["host up"] == ""
-    assert read_rtt(replies["restored"]) == pytest.approx(2 * (20 + 1), abs=0.2)
+    assert read_rtt(replies["restored"]) == pytest.approx(2 * (20 + 1) + compute_ping_time(10), abs=0.2)
     assert "100% packet loss" in replies["still down"]
-    assert read_rtt(replies["host restored"]) == pytest.approx(2 * 7, abs=0.2)
+    assert read_rtt(replies["host restored"]) == pytest.approx(2 * 7 + compute_ping_time(5), abs=0.2)
 
 
 def test_config_replaces_the_shaping_of_one_direction(replies: dict[str, str]) -> None:
@@ -123,7 +128,7 @@ def test_dpctl_under_a_users_controller(kernel: Path, tmp_path: Path) -> None:
         "dropped": "h1 ping -c 1 h3",
     }
     replies = run_commands(tmp_path, commands, "net.yaml")
-    assert read_rtt(replies["ping"]) == pytest.approx(42, abs=0.2)
+    assert read_rtt(replies["ping"]) == pytest.approx(42 + compute_ping_time(10), abs=0.2)
     assert re.findall(r"\*\*\* (\S+) ", replies["flows"]) == ["s1", "s2"]
     assert 'output:"s2-eth7"' in replies["flows"]
     assert "100% packet loss" in replies["dropped"]

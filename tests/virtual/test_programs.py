@@ -66,11 +66,11 @@ def test_environment_and_placeholders(run: Run, tmp_path: Path) -> None:
 
 
 def test_transfer_time_matches_link(run: Run, tmp_path: Path) -> None:
-    # 5 MB in packets with 1,448 bytes of 1,514 at 10 Mbit/s: 4.18 s, and slow start on a round trip of 80 ms.
+    # 5 MB in packets with 1,448 bytes of 1,514 at 10 Mbit/s: 4.18 s. Slow start adds a few round trips of 80 ms.
     (tmp_path / "send.py").write_text(SEND)
     result = run("--hosts", "w1,w2", "--", "python3", "send.py", "{rank}")
     (seconds,) = re.findall(r"^w1 \| 5000000 (\S+)$", result.stdout, re.MULTILINE)
-    assert float(seconds) == pytest.approx(4.3, abs=0.1)
+    assert 4.18 + 0.08 < float(seconds) < 4.18 + 4 * 0.08
     assert result.stdout == run("--hosts", "w1,w2", "--", "python3", "send.py", "{rank}").stdout
 
 

@@ -8,7 +8,7 @@ import shlex
 import signal
 import subprocess
 from abc import ABC, abstractmethod
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from pathlib import Path
 from typing import Any
 
@@ -86,14 +86,19 @@ class RunProcess(ABC):
         assert self._process is not None
         return self._process.pid
 
-    def read_status(self) -> list[dict[str, Any]]:
-        """Parse the complete status lines printed since the last call."""
+    def read_status(self, is_interrupted: bool = False) -> list[dict[str, Any]]:
+        """Parse the complete status lines printed since the last call. An interrupt may have cut one of them off."""
         with self.console_log.open("rb") as file:
             file.seek(self._offset)
             *lines, partial = file.read().split(b"\n")
             self._offset = file.tell() - len(partial)
         prefix = STATUS_PREFIX.encode()
-        return [json.loads(line.removeprefix(prefix)) for line in lines if line.startswith(prefix)]
+        reports = []
+        for line in lines:
+            if line.startswith(prefix):
+                with suppress(ValueError) if is_interrupted else nullcontext():
+                    reports.append(json.loads(line.removeprefix(prefix)))
+        return reports
 
     def tail(self, count: int = 20) -> str:
         """Return the last console lines, excluding heartbeats."""
@@ -105,11 +110,11 @@ class RunProcess(ABC):
         """Describe a premature exit."""
         return f"{self.display_name} exited without reporting a result"
 
-    def kill(self) -> None:
-        """Kill the whole process group."""
+    def kill(self, number: signal.Signals = signal.SIGKILL) -> None:
+        """Kill the whole process group, or send it another signal."""
         if self._process is not None and self._process.returncode is None:  # the PID may be reused once reaped
             with suppress(ProcessLookupError):
-                os.killpg(self._process.pid, signal.SIGKILL)
+                os.killpg(self._process.pid, number)
 
     def close(self) -> int | None:
         """Kill the process, remove its working directory, and return the exit code."""

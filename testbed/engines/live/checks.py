@@ -25,6 +25,7 @@ KERNEL_FEATURES = {
     "red": ('red, for "qdisc: red" and "ecn"', "sch_red"),
     "fq_codel": ('fq_codel, for "qdisc: fq_codel"', "sch_fq_codel"),
     "fq": ('fq, for "connection_bandwidth"', "sch_fq"),
+    "tbf": ("tbf, for the exact times of a program's small messages", "sch_tbf"),
     "ifb": ("ifb, for latency and packet loss on a LAN", "ifb"),
     "ingress": ("the ingress qdisc, for latency and packet loss on a LAN", "sch_ingress"),
     "u32": ("the u32 filter, for LANs and for limits per connection or host", "cls_u32"),

@@ -17,6 +17,7 @@ from functools import partial
 from testbed.engines.mininet import filters, netlink
 from testbed.engines.mininet.namespaces import open_current_netns
 from testbed.engines.mininet.netlink import Netlink, pack_attr, pack_string, pack_tcmsg
+from testbed.engines.mininet.qdisc import encode_splitter
 from testbed.engines.mininet.queues import QDISCS, encode_fq
 from testbed.network.model import Channel
 from testbed.network.sysctl import ECMP_FIELDS_KEY
@@ -111,6 +112,7 @@ PROBES: dict[str, Callable[[Netlink], None]] = {
     "u32": partial(_probe_ingress, "u32", filters.pack_classifier(_LOOPBACK, filters.INGRESS, [filters.ANY], 1)),
     "mirred": partial(_probe_ingress, "mirred", filters.pack_redirection(_LOOPBACK, _LOOPBACK)),
     "fq": partial(_probe_qdisc, "fq", encode_fq(10**6)),
+    "tbf": partial(_probe_qdisc, "tbf", encode_splitter(10**6)),
     "sysctl": _probe_sysctl,
     "ecmp": _probe_ecmp,
     "netem": partial(_probe_qdisc, "netem", struct.pack("=6I", 0, 1000, 0, 0, 0, 0)),

@@ -6,6 +6,7 @@ kernel therefore cleans up everything when the session exits.
 
 import os
 import sys
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -50,7 +51,8 @@ def build_isolated_command(module: str, *options: str) -> list[str]:
 
 def plan_live_network(run: RunSpec) -> Plan:
     """Return the network plan without no-op delay qdiscs, so that it requires fewer kernel features."""
-    return remove_unused_netem(plan_network(run.network, run.tcp, run.changes), run.changes)
+    plan = remove_unused_netem(plan_network(run.network, run.tcp, run.changes), run.changes)
+    return replace(plan, ports=tuple(replace(port, has_short_burst=True) for port in plan.ports))
 
 
 def get_userns_options() -> list[str]:

@@ -116,7 +116,7 @@ def _wait_for_sender(node: NlNode, sender: subprocess.Popen[bytes], duration: fl
 
 def _count_sent_bytes(node: NlNode) -> int:
     interfaces = Path(f"/proc/{node.pid}/net/dev").read_bytes().splitlines()[2:]
-    return sum(int(line.split()[9]) for line in interfaces)
+    return sum(int(line.split()[9]) for line in interfaces if not line.lstrip().startswith(b"ifb"))
 
 
 def _read_rate(process: subprocess.Popen[bytes]) -> str | None:

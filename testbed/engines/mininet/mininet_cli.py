@@ -13,7 +13,7 @@ from testbed.engines.mininet.iperf import run_iperf
 from testbed.engines.mininet.link_status import set_link_status
 from testbed.engines.mininet.mininet_compat import CLI, output
 from testbed.engines.mininet.nodes import NlRouter
-from testbed.engines.mininet.shaping import apply_shaping
+from testbed.engines.mininet.shaping import apply_shaping, change_wire
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import deserialise
 
@@ -107,6 +107,8 @@ def run_mininet_cli(
     plan = deserialise(Plan, plan_data)
     net = build_network(plan)
     apply_shaping(net, plan)
+    for wire in plan.wires:
+        change_wire(net, wire, wire.rates[0].rate)
     if plan.controller is not None:
         net.fabric.start_interactively()
     for alias, name in (aliases or {}).items():
@@ -141,17 +143,19 @@ def _register_switches(net: NlMininet, plan: Plan) -> None:
 
 
 def _register_stages(net: NlMininet, plan: Plan) -> None:
-    """Tell each host's interface which other devices shape its packets, so that `config` replaces them too."""
+    """Tell each interface which other devices shape its packets, so that `config` replaces them too."""
+    ifbs = {wire.port: wire.ifb for wire in plan.wires}
+    ifbs |= {port.index: port.ifb for port in plan.ports if port.ifb is not None}
     for port in plan.ports:
-        if port.ifb is not None:
-            interface = net[port.node].intf(port.interface)
-            interface.later_stages.append((net[port.ifb.source.node], port.ifb.interface))
+        if ifb := ifbs.get(port.index):
+            net[port.node].intf(port.interface).later_stages.append((net[ifb.source.node], ifb.interface))
     for host in plan.hosts:
         router = net[host.router]
         has_own_site = net.nameToNode.get(host.site) is net[host.name]
         if has_own_site and len(router.intfs) == 2:
             (uplink,) = (port for port in plan.ports if port.wan and port.node == host.router)
-            net[host.name].intf().later_stages.append((router, uplink.interface))
+            stages = [(router, uplink.interface), *router.intf(uplink.interface).later_stages]
+            net[host.name].intf().later_stages += stages
 
 
 def _attach_console() -> None:

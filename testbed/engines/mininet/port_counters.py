@@ -65,7 +65,8 @@ class PortCounterReader:
             roots = [self._counters.get(root_id, _NO_COUNTERS) for root_id, _ in stages]
             queue, last = self._counters.get(stages[0][1], _NO_COUNTERS), roots[-1]
             # A parent qdisc's drop counter includes drops in its children.
-            lost = sum(root.drops for root in roots) - queue.drops
+            # A packet that was split counts once there, but once per frame in the queue.
+            lost = max(0, sum(root.drops for root in roots) - queue.drops)
             result[name] = PortCounters(last.bytes, last.packets, queue.drops, lost, queue.backlog)
         return result
 

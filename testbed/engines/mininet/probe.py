@@ -11,7 +11,7 @@ import struct
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import astuple, dataclass
+from dataclasses import astuple, dataclass, replace
 from itertools import pairwise
 from pathlib import Path
 from random import Random
@@ -20,6 +20,7 @@ from typing import Any
 from testbed.engines.mininet.namespaces import connect, use_netns
 from testbed.engines.mininet.ping import ECHO_SIZE, Pinger, Probe
 from testbed.engines.mininet.probe_sizing import UNSHAPED_RATE, size_probe
+from testbed.engines.mininet.shaping import change_port
 from testbed.network.model import FRAME_SIZE, HEADER_SIZE, MSS
 from testbed.network.plan import ExpectedPath, Plan
 from testbed.spec.run import FidelityConfig
@@ -91,12 +92,25 @@ def measure_rtts(net: Any, plan: Plan, samples: int = _JITTER_SAMPLES, min_sampl
     drain_time = FRAME_SIZE * 8 / min(rates) if rates else 0.0
     without_burst = {port.name for port in plan.ports if port.has_exact_timers and port.channel.is_slow}
     batch_size = _MAX_PINGS if all(without_burst.isdisjoint(path.ports) for path in plan.expectations) else 1
-    with Pinger(net, tuple(host.name for host in plan.hosts)) as pinger:
+    with _allow_bursts(net, plan, drain_time), Pinger(net, tuple(host.name for host in plan.hosts)) as pinger:
         for index in range(samples):
             pending = [probe for probe in probes if probe.path.jitter > 0 or index < min_samples]
             for _ in range(20 if lossy else 2):
                 pending = _ping_all(pinger, pending, batch_size, drain_time)
     return tuple(_summarise_rtt(probe) for probe in probes)
+
+
+@contextmanager
+def _allow_bursts(net: Any, plan: Plan, drain_time: float) -> Iterator[None]:
+    """Give ports with a short burst that of a full frame. In real time, one ping after another would take minutes."""
+    ports = [port for port in plan.ports if port.has_short_burst and port.channel.is_slow]
+    for port in ports:
+        change_port(net, replace(port, has_short_burst=False), port.channel)
+    if ports:
+        time.sleep(drain_time)  # the buckets fill
+    yield
+    for port in ports:
+        change_port(net, port, port.channel)
 
 
 def _interleave_paths(plan: Plan) -> list[ExpectedPath]:

@@ -13,7 +13,7 @@ from testbed.engines.mininet.netlink import pack_tcmsg
 from testbed.engines.mininet.nodes import NlNode
 from testbed.engines.mininet.qdisc import TcObject
 from testbed.network.model import Channel, Link
-from testbed.network.plan import Ifb, Plan, Port
+from testbed.network.plan import Ifb, Plan, Port, Wire
 
 _CREATE_FLAGS = netlink.CREATE | netlink.EXCL
 _CHANGE_FLAGS = 0
@@ -35,7 +35,7 @@ class ShapingError(RuntimeError):
 
 
 def apply_shaping(net: Any, plan: Plan) -> None:
-    """Configure and verify the qdiscs of all ports.
+    """Configure and verify the qdiscs of all ports. Wires hold no packet until `change_wire` gives them a rate.
 
     Raises:
         OSError: If the kernel rejects a request.
@@ -53,6 +53,25 @@ def apply_shaping(net: Any, plan: Plan) -> None:
     for node in _list_nodes(net, plan):
         node.netlink.flush()
     verify(net, plan)
+    for wire in plan.wires:
+        if not wire.shares_ifb:
+            _redirect(net.get(wire.ifb.source.node), wire.ifb)
+        _write_wire(net, wire, None, _CREATE_FLAGS)
+
+
+def change_wire(net: Any, wire: Wire, rate: float | None) -> None:
+    """Set and verify the rate of a wire, in bit/s."""
+    _write_wire(net, wire, rate, _CHANGE_FLAGS)
+
+
+def _write_wire(net: Any, wire: Wire, rate: float | None, flags: int) -> None:
+    ifb = wire.ifb
+    node = net.get(ifb.source.node)
+    device = Port(ifb.interface, ifb.source.node, ifb.interface, ifb.index, wan=False, channel=Channel())
+    obj = qdisc.build_wire(wire, rate)
+    _post(node, device, obj, flags)
+    node.netlink.flush()
+    _verify_port(device, [obj], _read_settings(node, device))
 
 
 def verify(net: Any, plan: Plan) -> None:

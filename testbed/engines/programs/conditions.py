@@ -77,12 +77,12 @@ class Hosts:
                     os.kill(pid, number)
 
     def read_counters(self, host: str) -> ByteCounts:
-        """Return the totals of a host's interfaces, without loopback."""
+        """Return the totals of a host's interfaces, without loopback and the ifb device of a wire."""
         if host not in self._counter_files:
             with use_netns(self._namespaces[host]):  # the open file keeps referring to this namespace
                 self._counter_files[host] = os.open("/proc/thread-self/net/dev", os.O_RDONLY)
         lines = os.pread(self._counter_files[host], 1 << 16, 0).decode().splitlines()[2:]
-        rows = [line.partition(":")[2].split() for line in lines if not line.lstrip().startswith("lo:")]
+        rows = [line.partition(":")[2].split() for line in lines if not line.lstrip().startswith(("lo:", "ifb"))]
         return ByteCounts(sum(int(row[8]) for row in rows), sum(int(row[0]) for row in rows))
 
 

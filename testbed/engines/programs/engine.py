@@ -14,9 +14,11 @@ from testbed.engines.programs.written_files import check_shared_files
 from testbed.engines.scheduler import ProgressCallback, RunHandle, WorkItem, schedule_runs
 from testbed.engines.virtual.capacity import get_max_jobs
 from testbed.engines.virtual.guest import compile_project
+from testbed.record.output import FILES_DIR
 from testbed.record.progress import Progress, State
 from testbed.record.provenance.environment import collect_environment
 from testbed.record.run_dir import RunDir
+from testbed.record.superseded import SUPERSEDED
 from testbed.spec.run import RunSpec
 from testbed.system.resources import count_cpus
 from testbed.system.workdirs import validate_guest_paths
@@ -68,9 +70,12 @@ class _ProgramRun(RunHandle):
         self._update("booting")
 
     def poll(self, readable: bool) -> None:
+        last_report = self.programs.last_report
         if self.programs.poll(0) or self._records.error or self.programs.has_failed_service:
             self._finish()
         else:
+            if self.programs.last_report != last_report:
+                self.last_progress = self.elapsed
             self._update("training" if self.programs.outcome.time else "booting")
 
     def time_out(self, timeout: float) -> None:
@@ -80,10 +85,19 @@ class _ProgramRun(RunHandle):
     def fail(self, reason: str) -> None:
         reason = self._records.mask(reason)
         self.close()
+        notices = self.programs.outcome.file_notices
+        if self.run_dir.has_files:
+            directory = self.run_dir.path / FILES_DIR
+            notices.append(f"The run's files are in {directory}; the next attempt moves them to {SUPERSEDED}/")
         with suppress(OSError, ValueError):  # for example, a full disk
             self._records.finish(self.programs.outcome)
-        self.run_dir.fail(f"{reason}\n\n{self._records.get_tail()}")
+        self.run_dir.fail("\n".join([reason, *notices, "", self._records.get_tail()]))
         self._update("failed", reason.splitlines()[0])
+        self._log_file_notices()
+
+    def _log_file_notices(self) -> None:
+        for notice in self.programs.outcome.file_notices:
+            log.warning("%s seed %d: %s.", self.run.title, self.run.seed, notice)
 
     def close(self) -> None:
         self.programs.close()
@@ -96,8 +110,6 @@ class _ProgramRun(RunHandle):
         return check_shared_files(self.run, self.run_dir.path.resolve(), recorder.read_events())
 
     def _finish(self) -> None:
-        for notice in self.programs.outcome.file_notices:
-            log.warning("%s seed %d: %s.", self.run.title, self.run.seed, notice)
         if (
             error := self._check_shared_files()
             or self._records.error
@@ -106,6 +118,7 @@ class _ProgramRun(RunHandle):
             self.fail(error)
             return
         self.close()
+        self._log_file_notices()
         self._records.finish(self.programs.outcome)
         self.run_dir.finish()
         self._update("done")

@@ -10,11 +10,16 @@ from pathlib import Path
 from typing import Any
 
 from testbed.engines.emulated.status import RESULTS_DIR, report_failure
+from testbed.engines.live.kernel_probe import probe_features
 from testbed.engines.live.run_process import Session, build_isolated_command
 from testbed.engines.mininet.fidelity import ProbeSettings
 from testbed.engines.mininet.namespaces import bind, mount
+from testbed.network.plan import Plan
+from testbed.network.wires import add_wires, split_packets
+from testbed.spec.run import RunSpec
 
 PROBE_SETTINGS = ProbeSettings(num_pings=9, max_seconds=1.0, max_attempts=3)
+WIRE_FEATURES = ("netem", "ifb", "ingress", "u32", "mirred")
 
 
 class ProgramSession(Session):
@@ -22,6 +27,18 @@ class ProgramSession(Session):
 
     core = -1
     """No CPU pinning, because programs compute in parallel."""
+
+    def plan_network(self, run: RunSpec) -> Plan:
+        """Return a plan whose packets take their transmission time, as far as this kernel's features allow."""
+        plan = super().plan_network(run)
+        split = split_packets(plan, run.changes)
+        wired = add_wires(split, run.changes)
+        if wired == plan:
+            return plan
+        errors = probe_features(["tbf", *WIRE_FEATURES])
+        if errors["tbf"]:
+            return plan
+        return split if any(errors.values()) else wired
 
     def boot(self, task: str, config: dict[str, Any], seed: int) -> None:
         """Start the session."""

@@ -116,6 +116,8 @@ class Guest(RunProcess):
     def __init__(self, name: str, kernel: Path, core: int | None = None) -> None:
         super().__init__(name)
         self.kernel, self.core = kernel, core
+        self.control_dir = self.workdir
+        """Directory in which the kernel creates `guest/mconsole`, the socket of its management console."""
         self._goodputs: Any = None
         self._pending_probe: CachedProbe | None = None
 
@@ -205,7 +207,7 @@ class Guest(RunProcess):
             "root=hostfs", "rootfstype=hostfs", "rootflags=/", "rw",
             *self.clock_options, "con=null", "panic=-1", "quiet", "ipv6.disable_ipv6=1",
             # Credit the seeded RNG as entropy; otherwise the first read would block.
-            "random.trust_cpu=on", "random.trust_bootloader=on", f"uml_dir={self.workdir}", "umid=guest",
+            "random.trust_cpu=on", "random.trust_bootloader=on", f"uml_dir={self.control_dir}", "umid=guest",
         ]  # fmt: skip
 
     def _build_env(self, seed: int) -> dict[str, str]:

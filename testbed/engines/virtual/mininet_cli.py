@@ -13,7 +13,8 @@ from testbed.engines.virtual.guest import Guest
 from testbed.engines.virtual.init import CLI_OUTPUT_FILE, FAILURE_FILE
 from testbed.engines.virtual.pacing import serve_pacer
 from testbed.network.addressing.script_names import use_script_names
-from testbed.network.planner import plan_network
+from testbed.network.planner import plan_network, use_exact_timers
+from testbed.network.wires import add_wires, split_packets
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import serialise
 
@@ -41,7 +42,8 @@ def open_mininet_cli(
         timeout: Wall-clock seconds allowed for `commands`.
     """
     original = plan_network(run.network, run.tcp)
-    plan = use_script_names(original, run.network)
+    plan = use_exact_timers(use_script_names(original, run.network))
+    plan = add_wires(split_packets(plan, ()), ())
     aliases = {old.name: new.name for old, new in zip(original.hosts, plan.hosts, strict=True)}
     aliases |= {old.name: new.name for old, new in zip(original.routers, plan.routers, strict=True)}
     seed = run.seed if isinstance(run, RunSpec) else 1
