@@ -62,4 +62,6 @@ class FinalModel:
             if normalisation := self._objective.reader.normalisation:
                 scale, mean, std = normalisation
                 info["normalisation"] = {"scale": scale, "mean": mean.tolist(), "std": std.tolist()}
+            if target := self._objective.reader.target_scale:
+                info["target"] = {"mean": target.mean.ravel().tolist(), "std": target.std.ravel().tolist()}
             write_atomically(self._run_dir / MODEL_INFO_FILE, json.dumps(info) + "\n")

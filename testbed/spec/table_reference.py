@@ -4,6 +4,7 @@ Caches, stored specs and remote workers identify a dataset by its name, so the n
 """
 
 import json
+import re
 from dataclasses import asdict, dataclass, field
 from pathlib import PurePosixPath
 from typing import Literal
@@ -12,6 +13,10 @@ from urllib.parse import parse_qsl, quote, unquote, urlencode
 SECONDARY_SUFFIXES = (".txt", ".xlsx")
 """Suffixes that count in a directory only if it has no other tables, since notes and codebooks have them too."""
 TABLE_SUFFIXES = (".csv", ".csv.gz", ".tsv", ".tsv.gz", ".parquet", ".pq", *SECONDARY_SUFFIXES)
+PARTITION = re.compile("([^=]+)=(.*)")
+"""The name of a directory of a partitioned dataset, with a column and its value."""
+SITE_SWEEP_HINT = 'To compare sets of sites on one test set, keep all files, and sweep "network.workers" in a matrix'
+type SplitBy = str | Literal[False] | dict[str, str | Literal[True]]
 
 
 @dataclass(frozen=True)
@@ -32,13 +37,29 @@ class TableReference:
     group: str = ""
     missing: str = ""
     task: str = ""
-    split_by: str | Literal[False] = ""
+    split_by: SplitBy = ""
     """Column, such as the patient, whose rows are all in the training set or all in the test set.
 
-    If it is empty, the data decides what is held out together. False holds out single rows.
+    `{"time": COLUMN}` holds out the latest rows, and `{"time": True}` the last ones. False holds out single rows. If
+    it is empty, the files decide.
     """
     missing_values: list[str] = field(default_factory=list)
     """Cells that stand for a missing value, besides the usual ones."""
+    expects_classes: bool = False
+    """Whether the experiment shows that whole numbers in the label are classes."""
+    idle: list[str] = field(default_factory=list)
+    """Sites whose test rows count, but whose other rows are omitted, because they have no worker."""
+
+    @property
+    def unit_column(self) -> str:
+        """The column whose values `split_by` holds out, if any."""
+        return self.split_by if isinstance(self.split_by, str) else ""
+
+    @property
+    def time_column(self) -> str:
+        """The column by which `split_by` orders the rows, if any."""
+        time = self.split_by["time"] if isinstance(self.split_by, dict) else ""
+        return time if isinstance(time, str) else ""
 
     @property
     def label_files(self) -> str:

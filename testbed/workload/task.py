@@ -7,10 +7,11 @@ from dataclasses import replace
 import numpy as np
 
 from testbed.spec.run import LOSSES, Workload
+from testbed.spec.table_reference import TableReference, is_table
 from testbed.spec.user_code import is_user_code
 from testbed.workload.datasets.base import DataCaveat, DatasetInfo, Encoding, Modality
 from testbed.workload.datasets.labels import find_majority, fold_name
-from testbed.workload.datasets.registry import get_dataset_info, load_dataset
+from testbed.workload.datasets.registry import check_custom_dataset, get_dataset_info, load_dataset
 
 MAX_LISTED = 12
 """Maximum number of features, classes or groups in a description."""
@@ -36,6 +37,26 @@ def get_loss_family(loss: str) -> str:
     """Return the key of `_LOSS_FAMILIES` that a loss belongs to, or an empty string."""
     name = loss.rpartition(":")[2].lower() if loss in LOSSES or loss.startswith("torch.") else ""
     return next((family for family, pattern in _LOSS_FAMILIES.items() if re.search(pattern, name)), "")
+
+
+def is_class_loss(loss: str) -> bool:
+    """Return whether a built-in or PyTorch loss takes classes."""
+    return get_loss_family(loss).endswith("cross_entropy")
+
+
+def apply_task(data: str, task: str) -> str:
+    """Return the name of a table that is read for a task. It changes only if that gives another reading."""
+    if not task or not is_table(data) or (table := TableReference.parse(data)).task:
+        return data
+
+    def fits(name: str) -> bool:
+        return not check_custom_dataset(name) and bool(get_dataset_info(name).num_classes) == (task != "regression")
+
+    if fits(data):
+        return data
+    other = str(replace(table, task=task) if task == "regression" else replace(table, expects_classes=True))
+    # If both readings fail, the error of the second does not ask for a task that the experiment already has.
+    return other if fits(other) or check_custom_dataset(data) else data
 
 
 def resolve_task(workload: Workload) -> DatasetInfo:

@@ -220,6 +220,12 @@ CASES: dict[str, Case] = {
     "model.custom.frozen": use_model("./custom.py:frozen_norm", "./custom.py:images"),
     "dataset.custom.one_hot": {"workload": {"data": "./custom.py:one_hot", "model": "softmax"}},
     "dataset.custom.table": {"workload": {"data": {"files": "./table.csv", "label": "ill"}, "model": "softmax"}},
+    "dataset.custom.target": {
+        "workload": {
+            "data": {"files": "./table.csv", "label": "income", "task": "regression", "split_by": {"time": "age"}},
+            "model": "softmax",
+        },
+    },
     "workload.loss.binary": {
         "workload": {"data": "./custom.py:soft", "model": "softmax", "loss": "binary_cross_entropy"}
     },

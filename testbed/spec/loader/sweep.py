@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cached_property
+from functools import cache, cached_property, partial
 from pathlib import Path
 
 from testbed.spec.catalogue import Catalogue
@@ -13,6 +13,7 @@ from testbed.spec.loader.experiment import Experiment
 from testbed.spec.loader.matrix import KEY as MATRIX
 from testbed.spec.loader.matrix import expand_matrix, format_cell_name, list_axis_spellings
 from testbed.spec.loader.source_file import SourceFile
+from testbed.spec.loader.table_context import find_partial_files, list_swept_workers
 from testbed.spec.parsing.diagnostics import Diagnostic, raise_diagnostics
 from testbed.spec.parsing.yaml_loader import Document
 from testbed.spec.run import RunSpec
@@ -118,8 +119,10 @@ def parse_sweep(
         for cell in cells[1:]
         for key in ("seeds", "algorithms", "programs")
     )
+    networks = tuple(networks)
+    list_workers = cache(partial(list_swept_workers, [cell.document for cell in cells], networks, path.parent))
     for cell in cells:
-        original = parse_experiment(cell.document, path, catalogue, networks, engine)
+        original = parse_experiment(cell.document, path, catalogue, networks, engine, list_workers)
         size = sum(len(original.get_seeds(entry)) for entry in original.algorithms)
         num_runs += size
         _check_size(document, size * len(cells) if is_uniform else num_runs)  # before parsing the other cells
@@ -129,6 +132,8 @@ def parse_sweep(
         _check_tunable(experiment, cell.document)
         name = f"{experiment.name}/{cell.name}" if cell.values else experiment.name
         configs.append(SweepConfig(cell.values, experiment.model_copy(update={"name": name}), cell.unmasked_values))
+    if message := find_partial_files([config.experiment.workload.data for config in configs], catalogue):
+        raise_diagnostics([Diagnostic(document.file, document.line((MATRIX,)), (MATRIX,), message)], document.file)
     name = configs[0].experiment.name.partition("/")[0]
     hint = format_count_hint(document.value.get("seeds"))
     return Sweep(name, tuple(configs), tuning_dir, axis_spellings=list_axis_spellings(document), seeds_hint=hint)

@@ -85,7 +85,7 @@ def read_labelled_text(files: str | Path, text: str, label: str) -> LabelledText
     sites = np.repeat(np.arange(len(tables)), list(map(len, tables.values())))
     splitter = Splitter(sites, np.array([class_to_idx[row.label] for row in all_rows]), TEST_FRACTION)
     copies = find_copies(np.array([hash(row.text) for row in all_rows]))
-    split = splitter.choose({}, copies) or splitter.split_rows()
+    split = splitter.choose(copies) or splitter.draw_rows()
     for row, site, is_test in zip(all_rows, sites, split.is_test, strict=True):
         dataset = (data.test if is_test else data.train).setdefault(site_names[site], TextDataset([], [], class_to_idx))
         dataset.texts.append(row.text)

@@ -238,7 +238,7 @@ def test_errors_name_the_option(tmp_path: Path, setting: str, message: str) -> N
 @pytest.mark.parametrize(("data", "extra", "message"), [
     (", test: ./t.csv", [], "t.csv is both a training file and a test file; use separate files"),
     (", split_by: y", [], "workload.data.split_by: this would hold out whole classes"),
-    ("", ["workload.task=regression"], 'omit "task", or for a table, move it into "data"'),
+    (", task: classification", ["workload.task=regression"], 'omit "task", or for a table, move it into "data"'),
 ])  # fmt: skip
 def test_contradictory_table_settings(tmp_path: Path, data: str, extra: list[str], message: str) -> None:
     (tmp_path / "t.csv").write_text("a,y\n" + "".join(f"{row * 7 % 11},{row % 6}\n" for row in range(60)))

@@ -7,21 +7,22 @@ import csv
 import gzip
 import io
 import re
-import warnings
 import zlib
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from decimal import Decimal
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
-lazy import openpyxl
 lazy import pyarrow as pa
 
-from testbed.listing import format_names
-from testbed.spec.parsing.diagnostics import quote
 from testbed.spec.parsing.encoding import decode_text, file_error
+lazy from testbed.spec.importers.tabular.workbook import read_worksheet
 
+UNCALCULATED = "=uncalculated formula"
+"""The cell of a formula whose result the workbook does not hold."""
+CALCULATION_HINT = "holds a formula that has not been calculated; open and save the file in a spreadsheet program"
+MAX_COLUMNS = 100_000
 _LIKE_THOUSANDS = re.compile(r"-?[1-9]\d{0,2}\.\d{3}")
 
 
@@ -46,13 +47,17 @@ class Cells:
         return Cells(self.path, _format_rows([columns, *zip(*columns.values(), strict=True)]), ",")
 
 
-def read_cells(path: Path, *, errors: str = "strict", percentages: bool = False) -> Cells:
+def read_cells(
+    path: Path, *, errors: str = "strict", as_shown: bool = False,
+    is_header: Callable[[list[str]], bool] = lambda cells: False,
+) -> Cells:  # fmt: skip
     """Read a file in the format that its suffix names. Any other file is delimited text.
 
     Args:
         path: The file.
         errors: Treatment of undecodable bytes, as in `bytes.decode`.
-        percentages: Whether a worksheet's cell that shows 5% is read as that, rather than as 0.05.
+        as_shown: Whether a worksheet's 5% and 0:01:30 are read as that, rather than as 0.05 and 90 seconds.
+        is_header: Function that recognises the header of the wanted worksheet.
 
     Raises:
         SpecError: If the file is unreadable, or is not in that format.
@@ -66,47 +71,34 @@ def read_cells(path: Path, *, errors: str = "strict", percentages: bool = False)
     if suffix in (".parquet", ".pq"):
         return Cells(path, columns=_read_parquet(path, data))
     if suffix == ".xlsx":
-        return Cells(path, _format_rows(_read_worksheet(path, data, percentages)), ",")
+        return Cells(path, _format_rows(read_worksheet(path, data, is_header, UNCALCULATED, as_shown=as_shown)), ",")
     return Cells(path, decode_text(path, data, errors))
+
+
+def check_width(cells: Cells) -> None:
+    """Refuse delimited text with too many columns, before any work is spent on each of them."""
+    for line in islice(re.finditer(r"[^\r\n]+", cells.text), 5):  # a title may precede the header
+        if len(line[0]) >= MAX_COLUMNS:
+            unquoted = re.sub(r'"[^"]*"', "", line[0])
+            _check_count(cells.path, 1 + max(map(unquoted.count, "\t;,|")))
+
+
+def _check_count(path: Path, num_columns: int) -> None:
+    if num_columns > MAX_COLUMNS:
+        problem = f"the table has {num_columns:,} columns, and the maximum is {MAX_COLUMNS:,}"
+        raise file_error(path, None, f"{problem}; give each sample a row, or return arrays from a loader.")
 
 
 def _read_parquet(path: Path, data: bytes) -> Any:
     import pyarrow.parquet as pq
 
     try:
-        return pq.ParquetFile(pa.BufferReader(data)).read(use_threads=False)
+        file = pq.ParquetFile(pa.BufferReader(data))
+        _check_count(path, file.metadata.num_columns)
+        return file.read(use_threads=False)
     except (pa.ArrowException, OSError) as error:
         reason = " ".join(str(error).split()).rstrip(".")
         raise file_error(path, None, f"not a valid Parquet file ({reason}); save it again.") from None
-
-
-def _read_worksheet(path: Path, data: bytes, percentages: bool) -> list[list[Any]]:
-    """Return the rows of the only visible worksheet that has numbers."""
-
-    def get_value(cell: Any) -> Any:
-        if percentages and type(cell.value) in (int, float) and cell.number_format.endswith("%"):
-            return f"{_format_cell(float(100 * Decimal(str(cell.value))))}%"
-        return cell.value
-
-    sheets = {}
-    try:
-        with warnings.catch_warnings(action="ignore"):  # about styles and extensions
-            for sheet in openpyxl.load_workbook(io.BytesIO(data), read_only=True, data_only=True).worksheets:
-                sheet.reset_dimensions()  # some programs state a wrong size
-                if sheet.sheet_state == "visible":
-                    sheets[sheet.title] = [list(map(get_value, row)) for row in sheet.iter_rows()]
-    except Exception as error:  # openpyxl passes on the errors of its ZIP and XML parsers
-        problem = f"not a valid Excel workbook ({error})"
-        raise file_error(path, None, f'{problem}; save it as .xlsx without a password, or as "CSV UTF-8".') from None
-    types = {title: {type(value) for row in rows for value in row} for title, rows in sheets.items()}
-    filled = [title for title in sheets if types[title] - {type(None)}]
-    titles = [title for title in filled if types[title] & {int, float}] or filled
-    if len(titles) > 1:
-        problem = f"the workbook has several sheets with data ({format_names(map(quote, titles))})"
-        raise file_error(path, None, f"{problem}; hide the others, or save each sheet as a file of its own.")
-    rows = sheets[titles[0]] if titles else []
-    width = max(map(len, rows), default=0)
-    return [row + [None] * (width - len(row)) for row in rows]
 
 
 def _format_rows(rows: Iterable[Iterable[Any]]) -> str:

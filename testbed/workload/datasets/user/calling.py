@@ -54,7 +54,7 @@ CACHE_KEYS = {
 """On-disk keys that differ from the names of their `Metadata` fields."""
 _FORMAT = 9
 """Version of the cache format. Entries in other formats are rebuilt."""
-_TABLE_FORMAT = 8
+_TABLE_FORMAT = 9
 """The same for tables, whose entries also depend on how the header is found and how the files are paired."""
 _IMPORTS_TORCH = re.compile(rb"^(from |import ([\w. ]+, *)*)torch", re.MULTILINE)
 _called_loaders: dict[str, object] = {}

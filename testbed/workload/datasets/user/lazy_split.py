@@ -10,7 +10,7 @@ from testbed.workload.datasets.base import TEST_FRACTION, Array
 from testbed.workload.datasets.batches import map_leaves, open_objects, split_batch, to_array
 from testbed.workload.datasets.user.containers import identify_samples
 from testbed.workload.datasets.user.lazy import LazySource
-from testbed.workload.datasets.user.likeness import find_copies, is_series, number_values
+from testbed.workload.datasets.user.likeness import are_smooth, are_windows, find_copies, number_values
 from testbed.workload.datasets.user.split import Split, Splitter, join_units
 
 MAX_PROBED, MAX_PROBED_BYTES = 8192, 200_000_000
@@ -92,7 +92,8 @@ def choose_split(name: str, source: LazySource, read_classes: Callable[[], Array
         sites = number_values(np.array(np.asarray(groups).tolist()).ravel())
     copies = _find_copies(samples, source)
     try:
-        has_windows = samples.width > 0 and is_series(samples.read_rows, sites, samples.width)
+        tests = (are_windows, are_smooth) if samples.width else ()
+        has_windows = any(test(samples.read_rows, sites, samples.width) for test in tests)
     except _Irregular, UserCodeError:
         has_windows = False
     if copies is None and not has_windows:
@@ -101,7 +102,7 @@ def choose_split(name: str, source: LazySource, read_classes: Callable[[], Array
         classes = number_values(read_classes())
     except UserCodeError:  # an unreadable sample
         classes = np.zeros(samples.size, dtype=np.int64)
-    return Splitter(sites, classes, TEST_FRACTION).choose({}, copies, is_series=has_windows)
+    return Splitter(sites, classes, TEST_FRACTION).choose(copies, is_series=has_windows)
 
 
 def _find_copies(samples: _Samples, source: LazySource) -> Array | None:

@@ -31,6 +31,8 @@ MAX_LEVELS = 12
 """Number of values up to which a sorted column is a factor of a design, rather than a date."""
 LAG = 20
 """Distance of the samples with which neighbours are compared. Sorted rows are about as alike at this distance."""
+type SampleReader = Callable[[Array], tuple[Array, Array]]
+"""Function that returns some samples as rows of features, and their classes."""
 
 
 def number_values(values: Array) -> Array:
@@ -41,8 +43,10 @@ def number_values(values: Array) -> Array:
 
 
 def hash_rows(rows: Array) -> Array:
-    """Return a digest of each row, which is valid within this process."""
-    return np.fromiter((hash(row.tobytes()) for row in rows), np.int64, len(rows))
+    """Return a digest of each row of single-precision numbers: the sum of their bits, times random factors."""
+    factors = np.random.default_rng(0).integers(2**64, size=rows.shape[1], dtype=np.uint64)
+    digests: Array = np.einsum("ij,j->i", rows.astype(np.float32, copy=False).view(np.uint32), factors)
+    return digests
 
 
 def find_copies(digests: Array, inputs: Array | None = None) -> Array | None:
@@ -171,38 +175,41 @@ def _is_monotonic(values: Array) -> bool:
     return bool((steps >= 0).all() or (steps <= 0).all())
 
 
-def is_series(
-    read: Callable[[Array], tuple[Array, Array]], sites: Array, width: int, *, is_sorted: bool = False
-) -> bool:
-    """Return whether each site's consecutive samples are overlapping windows of a series, or summaries of those.
+def are_windows(read: SampleReader, sites: Array, width: int) -> bool:
+    """Return whether each site's consecutive samples, of `width` features, are overlapping windows of a series."""
+    rows = _draw_rows(sites, width, steps=(0, 1))
+    return rows.shape[1] >= MIN_PAIRS and _are_shifted(read(rows[0])[0], read(rows[1])[0])
 
-    Args:
-        read: Function that returns some samples as rows of `width` features, and their classes.
-        sites: The site of each sample.
-        width: Number of features.
-        is_sorted: Whether the order of the samples would make neighbours alike even without a series.
-    """
-    order = np.argsort(sites, kind="stable")
-    count = min(NUM_STARTS, max(2 * MIN_PAIRS, MAX_PROBED_VALUES // width))
 
-    def draw_starts(distance: int) -> Array:
-        starts = np.flatnonzero(sites[order[:-distance]] == sites[order[distance:]])
-        return np.sort(np.random.default_rng(0).permutation(starts)[:count])
-
-    if len(starts := draw_starts(1)) < MIN_PAIRS:
+def are_smooth(read: SampleReader, sites: Array, width: int) -> bool:
+    """Return whether each site's consecutive samples change as slowly as the summaries of overlapping windows."""
+    rows = _draw_rows(sites, width, steps=(0, 1, LAG))
+    if rows.shape[1] < MIN_PAIRS:
         return False
-    if _are_shifted(read(order[starts])[0], read(order[starts + 1])[0]):
-        return True
-    if is_sorted or len(starts := draw_starts(LAG)) < MIN_PAIRS:
-        return False
-    (first, classes), (near, near_classes), (far, far_classes) = (read(order[starts + step]) for step in (0, 1, LAG))
+    (first, classes), (near, near_classes), (far, far_classes) = map(read, rows)
     is_fair = (near_classes == classes) == (far_classes == classes)  # or sorting by class would count
     columns = slice(None, None, math.ceil(width / PROFILE_SIZE))
-    first, near, far = (rows[is_fair, columns] for rows in (first, near, far))
-    return _are_smooth(first, near, far, sites[order[starts]][is_fair])
+    first, near, far = (values[is_fair, columns] for values in (first, near, far))
+    return _are_nearer(first, near, far, sites[rows[0]][is_fair])
 
 
-def _are_smooth(first: Array, near: Array, far: Array, sites: Array) -> bool:
+def _draw_rows(sites: Array, width: int, steps: tuple[int, ...]) -> Array:
+    """Return random samples and their successors at the same site, with a row for each of the ascending `steps`."""
+    order = np.argsort(sites, kind="stable")
+    count = min(NUM_STARTS, max(2 * MIN_PAIRS, MAX_PROBED_VALUES // width))
+    starts = np.flatnonzero(sites[order[: -steps[-1]]] == sites[order[steps[-1] :]])
+    starts = np.sort(np.random.default_rng(0).permutation(starts)[:count])
+    return np.stack([order[starts + step] for step in steps])
+
+
+def has_lag(rows: Array) -> bool:
+    """Return whether one column of some consecutive rows is an exact copy of another, one row later."""
+    earlier = {column[:-1].tobytes() for column in rows.T}
+    lags = (column for column in rows.T if column[1:].tobytes() in earlier)
+    return any(len(np.unique(column)) >= MIN_VALUES and not _is_monotonic(column[1:]) for column in lags)
+
+
+def _are_nearer(first: Array, near: Array, far: Array, sites: Array) -> bool:
     """Return whether most features are nearer to those of the next row than to those of a later one (a sign test)."""
     if len(first) < MIN_PAIRS:
         return False

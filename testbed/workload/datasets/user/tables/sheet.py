@@ -19,7 +19,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from testbed.spec.importers.tabular.cells import read_cells
+from testbed.spec.importers.tabular.cells import CALCULATION_HINT, UNCALCULATED, check_width, read_cells
 from testbed.spec.importers.tabular.csv_table import SPREADSHEET_ERROR
 from testbed.spec.parsing.diagnostics import SpecError, quote
 from testbed.spec.parsing.encoding import normalise_text
@@ -27,6 +27,7 @@ from testbed.spec.parsing.locale_numbers import detect_separators, is_number, pa
 from testbed.workload.datasets.base import Array, DatasetError
 from testbed.workload.datasets.labels import fold_name
 from testbed.workload.datasets.user.tables.header import NO_NUMBER, find_header, split_columns
+from testbed.workload.datasets.user.tables.table_files import find_partitions
 
 NO_NAME = frozenset(("", "?", "n/a", "<na>", "nan", "null"))
 """Folded cells that stand for a missing name. `None` and `NA` are often names."""
@@ -55,13 +56,15 @@ class Sheet:
     separator: str = ""
     has_header: bool = True
     index: list[str] = field(default_factory=list)
-    """Columns that hold the index of a data frame."""
+    """Columns that hold the index of a data frame, or the values by which a dataset is partitioned."""
     sources: dict[str, Sheet] = field(default_factory=dict)
     """Origin of each column that comes from another file."""
     missing_values: Collection[str] = ()
     """Additional folded cells that stand for a missing value."""
     numeric: Sequence[str] = ()
     """Columns that may show which decimal separator the file uses."""
+    is_strict: bool = True
+    """Whether an ambiguous number is an error, rather than an invalid cell."""
 
     def __len__(self) -> int:
         return len(self.lines)
@@ -76,7 +79,7 @@ class Sheet:
         """Return a column as an array of strings. With `markers`, those and other missing values are empty.
 
         Raises:
-            DatasetError: If a cell is garbled.
+            DatasetError: If a cell is garbled, or is a formula without a result.
         """
         codes, values = factorise(self.columns[name])
         cells = ["" if value is None or value != value else " ".join(str(value).split()) for value in values]
@@ -84,6 +87,9 @@ class Sheet:
             location = self.locate(int((codes == garbled[0]).argmax()), name)
             problem = f'{quote(cells[garbled[0]])} in column "{name}" has lost a character in an earlier conversion'
             raise DatasetError(f"{location}: {problem}; correct it")
+        if UNCALCULATED in cells:
+            location = self.locate(int((codes == cells.index(UNCALCULATED)).argmax()), name)
+            raise DatasetError(f'{location}: column "{name}" {CALCULATION_HINT}')
         if markers is not None:
             cells = ["" if self._is_missing(cell, markers) else cell for cell in cells]
         names: Array = np.array(cells, object)[codes]
@@ -144,7 +150,7 @@ class Sheet:
             except ValueError:
                 values[code] = _BOOLEANS.get(fold_name(cell), np.nan)
                 is_unknown[code] = np.isnan(values[code])
-                if is_number(_normalise_number(cell)):
+                if self.is_strict and is_number(_normalise_number(cell)):
                     column, row = divmod(int(others[(codes == code).argmax()]), len(self))
                     problem = f'{self.locate(row, names[column])}: "{cell}" in column "{names[column]}" is ambiguous'
                     raise DatasetError(f"{problem}; remove the thousands separator, or add a decimal place") from None
@@ -236,12 +242,18 @@ def read_sheet(file: str, labels: Sequence[str], notes: list[str]) -> Sheet:
         sheet.columns = {name: column[:-1] for name, column in sheet.columns.items()}
         sheet.lines = sheet.lines[:-1]
     sheet.index += [name for name in sheet.columns if _INDEX.fullmatch(fold_name(name))]
+    for name, value in find_partitions(file).items():
+        if fold_name(name) not in map(fold_name, sheet.columns):
+            sheet.columns[name] = pa.repeat(value, len(sheet))
+            sheet.index.append(name)
     return sheet
 
 
 def _read_sheet(file: str, labels: Sequence[str]) -> Sheet:
     path = Path(file)
-    cells = read_cells(path)
+    wanted = set(map(fold_name, labels))
+    cells = read_cells(path, is_header=lambda row: bool(wanted) and wanted <= set(map(fold_name, row)))
+    check_width(cells)
     if (table := cells.columns) is not None:
         columns = dict(zip(map(str.strip, table.column_names), map(_to_cells, table.columns), strict=True))
         index = (table.schema.pandas_metadata or {}).get("index_columns", ())
@@ -253,7 +265,7 @@ def _read_sheet(file: str, labels: Sequence[str]) -> Sheet:
     text = normalise_text(path, text)
     data = text.encode()
     del text
-    header = find_header(path, data, separator, set(map(fold_name, labels)))
+    header = find_header(path, data, separator, wanted)
     if header.is_data and not all(map(str.isdecimal, labels)):
         problem = f"{file} has no header: its first row, {quote(header.separator.join(header.cells))}, holds data"
         fix = f'set "label" to the number of a column, from 1 to {header.width}, or add a line that names the columns'
@@ -273,7 +285,10 @@ def _read_sheet(file: str, labels: Sequence[str]) -> Sheet:
 
 
 def _to_cells(column: Any) -> Any:
-    """Return a Parquet file's column as it is if it holds numbers, and otherwise as strings."""
+    """Return a Parquet file's column as it is if it holds numbers, and otherwise as strings. Durations are seconds."""
+    if pa.types.is_duration(column.type):  # pandas chooses its unit by the type of the dates
+        ticks = column.cast(pa.int64()).cast(pa.float64(), safe=False)
+        return pc.divide(ticks, np.timedelta64(1, "s") / np.timedelta64(1, column.type.unit))
     if pa.types.is_integer(column.type) or pa.types.is_floating(column.type) or pa.types.is_boolean(column.type):
         return column
     with suppress(pa.ArrowException):

@@ -18,7 +18,7 @@ from testbed.workload.datasets.user.tables.table_files import list_label_files
 from testbed.workload.datasets.user.tables.table_problems import TableProblems, format_yaml_list
 
 MAX_CLASSES = 100
-"""Maximum number of distinct integer labels, other than 0 to N - 1, that are read as classes."""
+"""Number of different whole numbers in a label above which they are a quantity, unless they count from 0 or 1."""
 _IDENTIFIERS = (["id"], ["idx"], ["index"], ["level", "0"], ["row"])
 
 
@@ -41,6 +41,13 @@ class Columns:
         for name, values in self.others.items():
             masks[name] = values == "" if values.dtype == object else np.isnan(values)
         return {name: mask for name, mask in masks.items() if mask.any()}
+
+    def select(self, mask: Array) -> Columns:
+        """Return some of the rows."""
+        if mask.all():
+            return self
+        others = {name: values[mask] for name, values in self.others.items()}
+        return replace(self, numbers=self.numbers[:, mask], others=others)
 
 
 def read_sheets(
@@ -105,9 +112,11 @@ def _add_labels(sheet: Sheet, source: Sheet, names: list[str], dropped: list[str
 
 def select_features(table: TableReference, sheets: list[Sheet], problems: TableProblems) -> list[str]:
     """Spell the columns of all files alike, and return the feature columns in the order that most files have."""
-    required = [*table.labels, *filter(None, [table.group, table.split_by or ""]), *table.features, *table.one_hot]
+    roles = filter(None, [table.group, table.unit_column, table.time_column])
+    required = [*table.labels, *roles, *table.features, *table.one_hot]
     spellings = {fold_name(name): name for name in (*table.drop, *required)}
-    reserved = {*table.labels, table.group, table.split_by, *table.drop}
+    reserved = {*table.labels, table.group, table.unit_column, *table.drop}
+    reserved |= {table.time_column}.difference(table.features, table.one_hot)
     layouts = []
     for sheet in sheets:
         keys = {name: fold_name(name) for name in sheet.columns}
@@ -134,7 +143,7 @@ def _check_layouts(table: TableReference, sheets: list[Sheet], names: list[str],
     if only_labels and any(table.labels[0] not in sheet.columns for sheet in sheets):
         problem = f"{only_labels[0].file} has only labels, and other files have only features"
         raise DatasetError(f'{problem}; set "label" to a pattern of the files of labels, such as ./sites/*_y.csv')
-    essential = {*table.labels, table.group, table.split_by or ""}
+    essential = {*table.labels, table.group, table.unit_column, table.time_column}
     used = dict.fromkeys(names)
     for sheet in sheets:
         lacking = [name for name in used if name not in sheet.columns]
@@ -150,9 +159,9 @@ def _check_layouts(table: TableReference, sheets: list[Sheet], names: list[str],
 
 def read_columns(table: TableReference, sheets: list[Sheet], features: list[str], problems: TableProblems) -> Columns:
     """Convert the used columns, and record their invalid and missing cells."""
-    names = dict.fromkeys(filter(None, [*features, *table.labels, table.group, table.split_by or ""]))
+    names = dict.fromkeys(filter(None, [*features, *table.labels, table.group, table.unit_column]))
     used = [name for name in names if all(name in sheet.columns for sheet in sheets)]  # the others have been reported
-    not_numeric = {*table.one_hot, *table.labels, table.group, table.split_by}
+    not_numeric = {*table.one_hot, *table.labels, table.group, table.unit_column}
     numeric = [name for name in used if name not in not_numeric]
     parsed = numeric + [name for name in used if name in table.labels]
     offsets = np.cumsum([0, *map(len, sheets)])
@@ -208,13 +217,18 @@ def _check_row_numbers(columns: Columns, offsets: Array, problems: TableProblems
             problems.add(f'column "{name}" numbers the rows, which can reveal the label; {fix}')
 
 
-def drop_incomplete(table: TableReference, sheets: list[Sheet], columns: Columns, notes: list[str]) -> Array:
-    """Remove the rows whose missing values are not imputed, and return the mask of the others."""
-    imputed = {*columns.numeric, *columns.categorical} if table.missing == "mean" else set()
+def find_complete(
+    table: TableReference, sheets: list[Sheet], columns: Columns, notes: list[str]
+) -> tuple[Array, Array]:
+    """Return the mask of the rows that have a label, a site and a unit, and that of the rows that `missing` keeps."""
+    features = {*columns.numeric, *columns.categorical}
+    imputed = features if table.missing == "mean" else set()
     missing = {name: mask for name, mask in columns.find_missing().items() if name not in imputed}
-    is_kept = np.ones(columns.numbers.shape[1], bool)
-    for mask in missing.values():
+    is_labelled, is_kept = np.ones((2, columns.numbers.shape[1]), bool)
+    for name, mask in missing.items():
         is_kept &= ~mask
+        if name not in features:
+            is_labelled &= ~mask
     start = 0
     for sheet in sheets:
         rows = slice(start, start + len(sheet))
@@ -225,7 +239,4 @@ def drop_incomplete(table: TableReference, sheets: list[Sheet], columns: Columns
         if count := np.count_nonzero(~is_kept[rows]):
             name = os.path.basename(sheet.file)
             notes.append(f"{count:,} of {len(sheet):,} rows of {name} are incomplete and dropped")
-    if missing:
-        columns.numbers = columns.numbers[:, is_kept]
-        columns.others = {name: values[is_kept] for name, values in columns.others.items()}
-    return is_kept
+    return is_labelled, is_kept

@@ -11,7 +11,7 @@ from testbed.workload.datasets.base import Array, DatasetError
 from testbed.workload.datasets.labels import merge_names
 from testbed.workload.datasets.user.tables.sheet import fold_category
 from testbed.workload.datasets.user.tables.table_columns import MAX_CLASSES, Columns
-from testbed.workload.datasets.user.tables.table_problems import format_yaml_list
+from testbed.workload.datasets.user.tables.table_problems import FEW_CATEGORIES, format_yaml_list
 
 _BINARY_SPELLINGS = (("0", "1"), ("no", "yes"), ("false", "true"))
 
@@ -45,14 +45,30 @@ def encode_labels(table: TableReference, columns: list[Array], notes: list[str])
             notes.append('the label "NA" is a class; if it stands for a missing value, add "missing_values: [NA]"')
     else:
         classes, indices = np.unique(values, return_inverse=True)
-        are_indices = np.array_equal(classes, np.arange(len(classes)))
-        are_classes = are_indices or (len(classes) <= MAX_CLASSES and (classes == classes.round()).all())
-        if table.task == "regression" or not (are_classes or table.task):
+        if not _are_classes(table, classes):
             return values.astype(np.float32), ()
         names = tuple(f"{value:.15g}" for value in classes)
-    if len(names) < 2:
-        raise DatasetError(f'{table.path}: every label in "{table.labels[0]}" is {names[0]}; expected several classes')
     return indices, names
+
+
+def _are_classes(table: TableReference, values: Array) -> bool:
+    """Return whether the distinct numbers of a label are classes, rather than a quantity.
+
+    Raises:
+        DatasetError: If they could be either.
+    """
+    if table.task:
+        return table.task == "classification"
+    if (values != values.round()).any():
+        return False
+    are_codes = values[0] in (0, 1) and values[-1] - values[0] == len(values) - 1
+    if are_codes or len(values) <= FEW_CATEGORIES or table.expects_classes:
+        return True
+    if len(values) > MAX_CLASSES:
+        return False
+    extent = f"{len(values)} different whole numbers, from {values[0]:.15g} to {values[-1]:.15g}"
+    problem = f'{table.path}: the label "{table.labels[0]}" has {extent}; add one of these lines to workload.data:'
+    raise DatasetError(f"{problem}\n  task: regression  # for a quantity\n  task: classification  # for classes")
 
 
 class Features:
@@ -60,7 +76,7 @@ class Features:
 
     def __init__(self, table: TableReference, columns: Columns, notes: list[str]) -> None:
         levels = {name: _number_categories(columns.others[name], name, notes) for name in columns.categorical}
-        self._columns, self._num_numeric = [*columns.numeric, *levels], len(columns.numeric)
+        self.columns, self._num_numeric = [*columns.numeric, *levels], len(columns.numeric)
         self.widths = np.array([1] * self._num_numeric + [len(names) for names, _ in levels.values()])
         """Number of features that each column is encoded as."""
         self._check_memory(table, num_rows=columns.numbers.shape[1])
@@ -74,7 +90,6 @@ class Features:
             int(index): (columns.numbers[index] if index < self._num_numeric else self.values[:, index]).copy()
             for index in positions
         }
-        self.has_value = ~np.isnan(self.values[:, positions].T)
         self._means: dict[int, Array] = {}
 
     def _check_memory(self, table: TableReference, num_rows: int) -> None:
@@ -84,19 +99,19 @@ class Features:
         if (limit := resource.getrlimit(resource.RLIMIT_AS)[0]) != resource.RLIM_INFINITY:
             free = min(free, limit)
         if self.widths.max() > 1 and size > free / 2:
-            name = self._columns[self.widths.argmax()]
+            name = self.columns[self.widths.argmax()]
             problem = f'column "{name}" has {self.widths.max():,} categories, so the features would need'
             problem += f" {size / 1e9:,.1f} GB, which is over half of the free memory ({free / 1e9:,.1f} GB)"
             fix = f'merge rare categories, or move it from "one_hot" to "drop: {format_yaml_list([*table.drop, name])}"'
             raise DatasetError(f"{problem}; {fix}")
 
-    def impute(self, is_test: Array) -> None:
+    def impute(self, is_train: Array, notes: list[str]) -> None:
         """Let the mean of the training rows replace each missing value."""
         for position, column in self._incomplete.items():
-            if not len(known := column[~is_test & ~np.isnan(column)]):
-                name = self._columns[position]
-                fix = f'add "drop: {format_yaml_list([name])}"'
-                raise DatasetError(f'column "{name}" has no value in any training row; {fix}')
+            if not len(known := column[is_train & ~np.isnan(column)]):
+                notes.append(f'column "{self.columns[position]}" has no value in any training row, so it is ignored')
+                self.values[:, position] = 0 if position < self._num_numeric else np.nan
+                continue
             if position < self._num_numeric:
                 self.values[np.isnan(column), position] = known.mean()
             else:

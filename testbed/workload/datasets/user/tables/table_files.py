@@ -6,13 +6,14 @@ import re
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import reduce
-from itertools import chain
+from itertools import chain, takewhile
 from operator import and_
+from urllib.parse import unquote
 
 from testbed.listing import list_names
-from testbed.spec.table_reference import TABLE_SUFFIXES, TableReference
+from testbed.spec.table_reference import PARTITION, SITE_SWEEP_HINT, TABLE_SUFFIXES, TableReference
 from testbed.workload.datasets.base import TEST_FRACTION, DatasetError
-from testbed.workload.datasets.labels import list_phrases, split_words
+from testbed.workload.datasets.labels import fold_name, list_phrases, split_words
 
 VALIDATION_WORDS = frozenset({"val", "valid", "validation", "eval", "holdout"})
 _EVALUATION_WORDS = VALIDATION_WORDS | {"test", "testing"}
@@ -55,11 +56,20 @@ def _match_files(pattern: str) -> list[str]:
     return sorted(file for file in files if not os.path.basename(file).startswith("~$"))  # Excel's lock files
 
 
+def find_partitions(file: str) -> dict[str, str]:
+    """Return the columns that the directories directly above a file stand for, as `site=oslo` does."""
+    matches = takewhile(bool, map(PARTITION.fullmatch, reversed(file.split("/")[:-1])))
+    pairs = reversed([match.groups() for match in matches if match])
+    return {unquote(name): "" if value == "__HIVE_DEFAULT_PARTITION__" else unquote(value) for name, value in pairs}
+
+
 def _name_files(files: list[str]) -> dict[str, str]:
     """Name each file after its stem or, if stems repeat as in `oslo/train.csv`, after its directory."""
     names = [os.path.basename(file) for file in files]
     stems = [name[: -len(next(filter(name.lower().endswith, TABLE_SUFFIXES)))] for name in names]
-    for candidates in (stems, [os.path.basename(os.path.dirname(file)) for file in files]):
+    directories = [os.path.basename(os.path.dirname(file)) for file in files]
+    is_partitioned = len({str(find_partitions(file)) for file in files}) > 1  # the stems are then arbitrary
+    for candidates in [directories] if is_partitioned else [stems, directories]:
         if len(set(candidates)) == len(files):
             return dict(zip(candidates, files, strict=True))
     return {file: file for file in files}
@@ -152,13 +162,14 @@ def check_file_names(table: TableReference, sites: Mapping[str, Sequence[str]], 
         problem = f"{names} would be trained on, although named like test or validation data"
         mapping = 'list the training files as in "files: {oslo: ./a.csv}"'
         return f'{problem}; choose the training files with a pattern and give the test files as "test", or {mapping}.'
-    for file in files.values() if stays_at_site and len(files) > 1 and not table.group else ():
+    trained = [file for name, file in files.items() if fold_name(name) not in map(fold_name, table.idle)]
+    for file in trained if stays_at_site and len(files) > 1 and not table.group else ():
         name = os.path.relpath(file, root)
         phrases = list_phrases(name)
         named = [place for place in places if "".join(split_words(place)) in phrases]
         if named and not any(sites.get(place, True) for place in named):
             problem = f"{name} names the site {min(named)}, which has no worker"
-            return f"{problem}; add a worker there, or omit or rename the file."
+            return f"{problem}; add a worker there, or rename the file. {SITE_SWEEP_HINT}."
     return ""
 
 

@@ -92,7 +92,7 @@ class TableProblems:
         for name, mask in masks.items():
             is_empty = np.logical_and.reduceat(mask, starts)
             file = sheets[is_empty.argmax()].file
-            if is_empty.any() and name in (*table.labels, table.group, table.split_by):
+            if is_empty.any() and name in (*table.labels, table.group, table.unit_column):
                 self.add(f'{file}: no row has a value in column "{name}"; fill it in, or omit the file')
             elif is_empty.all():
                 self.add(f'{file}: column "{name}" has no value in any row; {self.extend("drop", [name])}')

@@ -10,7 +10,7 @@ from itertools import product
 from pathlib import Path
 from typing import NamedTuple
 
-from testbed.spec.importers.tabular.cells import read_cells
+from testbed.spec.importers.tabular.cells import CALCULATION_HINT, UNCALCULATED, read_cells
 from testbed.spec.parsing.diagnostics import SpecError, format_unknown
 from testbed.workload.datasets.base import DatasetError
 from testbed.workload.datasets.labels import fold_name
@@ -38,7 +38,7 @@ def read_text_columns(file: str, text: str, label: str, notes: list[str]) -> lis
         DatasetError: If the file is unreadable or malformed, or lacks a column or a label.
     """
     try:
-        cells = read_cells(Path(file))
+        cells = read_cells(Path(file), is_header=lambda row: fold_name(label) in map(fold_name, row))
     except SpecError as error:
         raise DatasetError(str(error).removesuffix(".")) from None
     if cells.columns is None:
@@ -49,6 +49,8 @@ def read_text_columns(file: str, text: str, label: str, notes: list[str]) -> lis
         rows = [LabelledRow(f"{file}, row {row}", *pair) for row, pair in enumerate(zip(*strings, strict=True), 1)]
     if not rows:
         raise DatasetError(f"{file} has no rows; add data or remove the file")
+    if uncalculated := [row for row in rows if UNCALCULATED in (row.text, row.label)]:
+        raise DatasetError(f"{uncalculated[0].location}: the row {CALCULATION_HINT}")
     if incomplete := [row for row in rows if not row.label.strip()]:
         problem = f'{incomplete[0].location}: column "{label}" has no value (incomplete rows: {len(incomplete):,})'
         raise DatasetError(f"{problem}; fill it in or remove the row")

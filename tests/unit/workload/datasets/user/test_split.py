@@ -11,6 +11,7 @@ from sklearn.neighbors import KNeighborsClassifier
 
 from testbed.spec.table_reference import TableReference
 from testbed.workload.checks import describe_workload
+from testbed.workload.datasets.base import DatasetError
 from testbed.workload.datasets.registry import get_dataset_info, load_dataset
 from testbed.workload.datasets.table_text import read_labelled_text
 from testbed.workload.datasets.user.tables.table import read_table
@@ -207,11 +208,11 @@ def test_column_that_restates_the_label_or_the_site_is_not_chosen(tmp_path, rest
     assert (metadata.split_rule, metadata.caveats) == (AT_RANDOM, ())
 
 
-def test_column_that_would_leave_out_a_class_keeps_its_warning(tmp_path):
+def test_class_of_one_patient_is_trained_on(tmp_path):
     visits = make_visits(np.random.default_rng(0)).sample(frac=1, random_state=0)
-    _, metadata = read(tmp_path, visits.assign(y=visits["y"].where(visits["patient"] > 0, 2)), drop=["patient"])
-    assert metadata.split_rule == AT_RANDOM
-    assert 'rows with the same "patient"' in metadata.caveats[0][0]
+    arrays, metadata = read(tmp_path, visits.assign(y=visits["y"].where(visits["patient"] > 0, 2)), drop=["patient"])
+    assert (metadata.split_rule.startswith('20% of the values of "patient"'), metadata.caveats) == (True, ())
+    assert (set(arrays["train_labels"]), set(arrays["test_labels"])) == ({0, 1, 2}, {0, 1})
 
 
 def test_supplied_split_keeps_its_copies_and_its_warning(tmp_path):
@@ -244,7 +245,12 @@ def make_windows(kind):
 )
 def test_end_of_a_series_is_held_out(tmp_path, kind):
     windows = make_windows(kind)
-    arrays, metadata = read(tmp_path, label(np.random.default_rng(1), windows))
+    frame, options = label(np.random.default_rng(1), windows), {}
+    if kind == "summaries":  # only a statistical test shows this series
+        with pytest.raises(DatasetError, match=r"split_by: \{time: true\}"):
+            read(tmp_path, frame)
+        options = {"split_by": {"time": True}}
+    arrays, metadata = read(tmp_path, frame, **options)
     assert metadata.split_rule.startswith("the last 20% of the samples,")
     np.testing.assert_allclose(arrays["test_inputs"], windows[-round(0.2 * len(windows)) :], rtol=1e-6)
 
