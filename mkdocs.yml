@@ -41,6 +41,7 @@ nav: # generated from docs/index.md by docs/generate_contents.py
       - "Built-in algorithms": algorithms.md
       - "Federated options": baselines.md
       - "Pipelines and split learning": stages.md
+      - "PyTorch loops": loops.md
       - "Node interface": node.md
       - "Debugging": debugging.md
       - "Your own code": own-code.md

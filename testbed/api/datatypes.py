@@ -7,8 +7,12 @@ from typing import Annotated, Any, Literal
 import numpy as np
 import numpy.typing as npt
 
+from testbed.api.errors import ComputeError
+
 Vector = npt.NDArray[np.float32]
 """One-dimensional float32 array, such as a flattened model or gradient."""
+Content = Any
+"""A `Vector`, a PyTorch tensor, or dicts, lists and tuples of tensors and plain values, such as a `state_dict`."""
 Average = Vector | Mapping[str, Vector | tuple[Vector, float]]
 """An average of the workers' models, or the models to include in it by worker, each with an optional weight."""
 Seconds = Annotated[float, "seconds"]
@@ -33,6 +37,12 @@ class Message:
     """Payload; empty if the message has none."""
     meta: dict[str, Any]
     """JSON-serialisable metadata."""
+
+    @property
+    def tensors(self) -> Any:
+        """The PyTorch tensor, or the dicts and lists of tensors, that the sender passed in place of a vector."""
+        hint = "read message.vector" if len(self.vector) else "pass them to send after the tag"
+        raise ComputeError(f"the message {self.tag!r} from {self.sender} holds no tensors; {hint}")
 
 
 @dataclass(frozen=True)

@@ -24,6 +24,7 @@ from testbed.api.rounds import RoundOptions, Rounds, recv_latest
 from testbed.api.selection import RECEIPT_TAG, SelectionOptions, SlowestFirst
 from testbed.api.server_optimisers import ServerOptimiser
 from testbed.api.start import INITIAL
+from testbed.api.tensors import require_vector
 
 _COMPUTE_TIME = "compute_time"
 """Metadata key of the seconds between a worker's receipt of the model and its reply."""
@@ -87,7 +88,9 @@ class FederatedServer(Rounds):
         """Send a model as `Rounds.broadcast` does. With over-selection or a send order, this does not block."""
         if len(workers) >= self._num_updates:  # otherwise, the round's other workers may get models of their own
             self._node.start_round(workers)
-        model = None if model is None else self._cipher.pad(model)
+        if model is not None:
+            require_vector(model, "FederatedServer.broadcast")
+            model = self._cipher.pad(model)
         if self._scheduler is None and self._goal is None:
             await super().broadcast(workers, tag, model, version=version, meta=meta)
             return
@@ -230,6 +233,7 @@ class FederatedClient:
         Raises:
             PeerLostError: If the server has failed.
         """
+        require_vector(vector, "FederatedClient.send")
         node, ciphertext = self._node, await self._cipher.encrypt(self._transform.apply(vector, origin))
         if self._is_scheduled:
             meta = {**(meta or {}), _COMPUTE_TIME: round(node.now() - self._start, 6)}

@@ -22,6 +22,7 @@ from testbed.api.datatypes import MembershipEvent, Message, Vector
 from testbed.api.errors import PeerLostError
 from testbed.api.node import Node, Optimiser
 from testbed.api.rounds import RoundOptions
+from testbed.api.tensors import require_vector
 from testbed.api.vectors import split_evenly
 
 READY, VIEW, STATE, RATES = "group ready", "group view", "group state", "rates"
@@ -100,6 +101,7 @@ class Group:
         Returns:
             The mean, bitwise identical on all members.
         """
+        require_vector(vector, "Group.average")
         node, self.contributed = self._node, self.is_synchronised
         while True:
             view = await self._rendezvous() if self._needs_rendezvous or self._list_waiting() else None
@@ -184,7 +186,7 @@ class Group:
         """Send or receive the state. `sources` maps each member that is out of date to the one that updates it."""
         node, tag = self._node, f"{STATE}{self._view}"
         for receiver in (name for name, source in sources.items() if source == node.name):
-            buffers, steps = self._optimiser.get_state() if self._optimiser else (self._state[0][:0], 0)
+            buffers, steps = self._optimiser.pack_state() if self._optimiser else (self._state[0][:0], 0)
             meta = {"steps": steps, "lineage": self._lineage}
             node.post(receiver, tag, np.concatenate([*self._state, buffers]), version=self.version, meta=meta)
         if node.name in sources:

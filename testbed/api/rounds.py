@@ -7,10 +7,11 @@ from typing import Annotated, Any
 
 from annotated_types import Ge, Le
 
-from testbed.api.datatypes import MembershipEvent, Message, Seconds, Vector
+from testbed.api.datatypes import Content, MembershipEvent, Message, Seconds, Vector
 from testbed.api.errors import DeadlineExceededError, PeerLostError
 from testbed.api.node import Node, Task
 from testbed.api.start import omit_initial_model, send_model
+from testbed.api.tensors import copy_payload
 
 PROBES_PER_TIMEOUT = 4
 """Number of times per timeout that a server checks whether the sampled workers that it awaits still respond."""
@@ -108,7 +109,7 @@ class Rounds:
         self,
         workers: Sequence[str],
         tag: str,
-        model: Vector | None,
+        model: Content,
         *,
         version: int,
         meta: dict[str, Any] | None = None,
@@ -122,7 +123,7 @@ class Rounds:
             version: Version of the model.
             meta: JSON-serialisable metadata.
         """
-        self._latest = tag, None if model is None else model.copy(), version, meta
+        self._latest = tag, None if model is None else copy_payload(model), version, meta
         self._recipients, self._outdated = workers, set()
         if self._first_version is None:
             self._first_version = version
@@ -142,7 +143,7 @@ class Rounds:
         self,
         workers: Sequence[str],
         tag: str,
-        model: Vector | None,
+        model: Content,
         *,
         version: int,
         meta: dict[str, Any] | None = None,
@@ -365,10 +366,10 @@ async def serve_model(
     def on_change(peer: str, event: MembershipEvent) -> None:
         if event == "restarted" and peer in node.workers:
             model, version = get_model()
-            sent[peer] = model.copy()
+            sent[peer] = copy_payload(model)
             node.post(peer, tag, model, version=version)
 
-    sent = dict.fromkeys(node.workers, get_model()[0].copy() if now else node.initial_model())
+    sent = dict.fromkeys(node.workers, copy_payload(get_model()[0]) if now else node.initial_model())
     node.on_membership_change(on_change)
     if now:
         model, version = get_model()

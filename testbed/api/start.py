@@ -5,15 +5,25 @@ from typing import Any
 
 import numpy as np
 
-from testbed.api.datatypes import Vector
+from testbed.api.datatypes import Content
 from testbed.api.node import Node
+from testbed.api.tensors import is_vector
 
 INITIAL = "\0i"
-"""Metadata key of a message that stands for the initial model. Its value is the length, to which zeros extend it."""
+"""Metadata key of a message that stands for the initial model. Its value is the length, to which zeros extend it.
+
+For tensors, the node replaces the value with their description, or removes the key if they are not the initial ones.
+"""
 
 
 def send_model(
-    node: Node, workers: Sequence[str], tag: str, model: Vector, *, version: int = 0, meta: dict[str, Any] | None = None
+    node: Node,
+    workers: Sequence[str],
+    tag: str,
+    model: Content,
+    *,
+    version: int = 0,
+    meta: dict[str, Any] | None = None,
 ) -> Coroutine[Any, Any, None]:
     """Send a model like `Node.broadcast`, but only a header if version 0 is the initial model that the workers have.
 
@@ -23,7 +33,7 @@ def send_model(
         node: The server.
         workers: Destination workers.
         tag: Message tag.
-        model: Model to send.
+        model: Model to send, as a vector or as tensors.
         version: Version of the model.
         meta: JSON-serialisable metadata.
     """
@@ -33,11 +43,13 @@ def send_model(
 
 
 def omit_initial_model(
-    node: Node, workers: Sequence[str], model: Vector, meta: dict[str, Any] | None
-) -> tuple[Vector, dict[str, Any] | None]:
+    node: Node, workers: Sequence[str], model: Content, meta: dict[str, Any] | None
+) -> tuple[Content, dict[str, Any] | None]:
     """Return the vector and the metadata that give workers their first model. Zeros may follow it, such as momentum."""
     if not all(map(node.has_initial_model, workers)):
         return model, meta
+    if not is_vector(model):
+        return model, {**(meta or {}), INITIAL: None}
     initial = node.initial_model()
     if not np.array_equal(model[: len(initial)], initial) or model[len(initial) :].any():
         return model, meta

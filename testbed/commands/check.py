@@ -14,7 +14,7 @@ from testbed.usercode.confinement.context import report_unconfined
 lazy from testbed.analysis.quantities import format_duration
 lazy from testbed.analysis.text.sweep import format_sweep_headline
 lazy from testbed.engines.estimates.runtime_estimate import estimate_runtime
-lazy from testbed.engines.preflight import require_programs, require_workload
+lazy from testbed.engines.preflight import require_algorithms, require_programs, require_workload
 lazy from testbed.engines.virtual.capacity import require_memory
 lazy from testbed.runner.executor import LocalExecutor
 lazy from testbed.runner.forecast import build_forecast
@@ -59,6 +59,7 @@ def check(
     sweep = read_experiment(file, engine, settings=settings or (), name=name, results=results)
     sweep = restore_seeds(sweep, results)
     require_programs(sweep.runs)
+    require_algorithms(sweep.runs)
     require_simulated_axes(sweep)
     run_smoke_tests(sweep.runs, format_debug_hint(sweep.arguments))
     log_caveats(sweep, find_settings_caveats(sweep), preview_caveats(sweep, may_use_torch=True))

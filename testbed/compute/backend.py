@@ -9,6 +9,7 @@ from testbed.compute.shared_memory import Job
 from testbed.spec.run import Workload
 from testbed.workload.optimiser import Optimiser, StepCallback
 from testbed.workload.schedule import Span
+lazy from testbed.workload.objective import Objective
 
 
 class ComputeBackend(Protocol):
@@ -21,6 +22,10 @@ class ComputeBackend(Protocol):
     """Number of training samples assigned to this node."""
     span: Span
     """The part of the schedule that the next job covers."""
+
+    @property
+    def objective(self) -> Objective | None:
+        """The workload, if it is loaded in the node's process."""
 
     def make_optimiser(
         self, workload: Workload, on_step: StepCallback | None, count_samples: Callable[[], int]

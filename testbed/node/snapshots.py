@@ -8,6 +8,7 @@ import numpy as np
 
 from testbed.api import ComputeError, Vector
 from testbed.api.datatypes import Average
+from testbed.api.tensors import require_vector
 from testbed.compute.backend import ComputeBackend
 from testbed.node.average_model import AverageModel
 from testbed.node.placement import NodePlacement, Participants
@@ -46,12 +47,17 @@ class Snapshots:
         self._pending: _Version | None = None
         self._average: AverageModel | None = None  # set once the algorithm supplies an average that is scored
 
-    def check_model(self, model: Vector) -> None:
+    def check_model(self, model: Vector, call: str = "node.snapshot") -> None:
         """Raise `ComputeError` unless a vector has the shape and the type of the model."""
+        require_vector(model, call)
         expected = self._backend.initial
         if model.shape != expected.shape or model.dtype != expected.dtype:
             actual = f"{model.dtype}{list(model.shape)}"
             raise ComputeError(f"{self._name}: invalid model: expected float32[{len(expected)}], got {actual}")
+
+    def _check_submitted(self, model: Vector) -> None:
+        if not self._run.algorithm.traits.uses_torch:  # a loop's models are checked when they are converted
+            self.check_model(model)
 
     def add(
         self, model: Vector, version: int, average: Average | None, now: float, on_divergence: Callable[[float], None]
@@ -66,7 +72,7 @@ class Snapshots:
             self.flush(on_divergence)
         model = model.copy()
         if average is not None and self._average is None and self._run.horizon.score == AVERAGE:
-            self._average = AverageModel(self._run, self._participants, self.check_model)
+            self._average = AverageModel(self._run, self._participants, self._check_submitted)
         get_average = None
         if self._average is not None and version:
             get_average = self._average.update(average, model, now)
@@ -98,6 +104,6 @@ class Snapshots:
             on_divergence(item.time)
             return
         if not self._run.workload.validation:  # a tuning trial needs only the score that counts
-            distance = np.linalg.norm(item.model.astype(np.float64) - average)
+            distance = np.linalg.norm((item.model.astype(np.float64) - average)[: len(self._backend.initial)])
             submit(self._name, model=item.model, distance=float(distance))
         submit(MEAN, model=average)

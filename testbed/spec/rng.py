@@ -19,6 +19,7 @@ class RngStream(IntEnum):
     STEP = 8
     FAILURES = 9
     CLIENTS = 10
+    LOOP = 11
     EVALUATION = 20
 
 

@@ -1,13 +1,11 @@
 """Label flipping, the data poisoning attack that `workload.flip_labels` selects."""
 
-import copy
-from collections.abc import Mapping
 from typing import Any
 
 import numpy as np
 
 from testbed.workload.datasets.base import DatasetInfo, Encoding
-from testbed.workload.datasets.batches import TARGET_KEYS
+from testbed.workload.datasets.batches import replace_target
 
 
 def can_flip(target: Any) -> bool:
@@ -32,13 +30,4 @@ def flip_labels(inputs: Any, target: Any, info: DatasetInfo, ignore_index: int) 
     else:
         labels = -labels
     flipped = labels if isinstance(target, np.ndarray) else target.new_tensor(labels)
-    if isinstance(inputs, Mapping):
-        key = next((key for key in (*TARGET_KEYS, *inputs) if inputs.get(key) is target), None)
-        inputs = inputs if key is None else {**inputs, key: flipped}
-    elif isinstance(inputs, (tuple, list)) and inputs[-1] is target:  # the whole batch of a training step
-        items = [*inputs[:-1], flipped]
-        inputs = inputs._make(items) if hasattr(inputs, "_make") else items
-    elif name := next((key for key in TARGET_KEYS if getattr(inputs, key, None) is target), None):
-        inputs = copy.copy(inputs)
-        setattr(inputs, name, flipped)
-    return inputs, flipped
+    return replace_target(inputs, target, flipped), flipped

@@ -7,15 +7,17 @@ imported. On a cache miss, a subprocess builds the model. Frozen parameters are 
 import hashlib
 import json
 import math
-from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
 from operator import attrgetter
 from pathlib import Path
+from typing import Any
+
+lazy from torch import nn
 
 from testbed.api import Tensor
 from testbed.paths import get_cache_dir
-from testbed.spec.run import Workload
+from testbed.spec.run import RunSpec, Workload
 from testbed.spec.user_code import is_user_code
 from testbed.system.atomic_write import write_atomically
 from testbed.system.breakpoints import skip_breakpoints
@@ -29,9 +31,12 @@ from testbed.workload.datasets.cache import ensure_writable
 from testbed.workload.datasets.registry import get_dataset_info, list_workload_code, load_dataset
 from testbed.workload.models.registry import MODELS, build_model
 from testbed.workload.seeding import seed_global_rngs
+lazy from testbed.workload.steps.submitted_buffers import count_buffer_values
 
 BUILD_TIMEOUT = 1800.0
 """Timeout for importing PyTorch and building a model, which may involve a download, in seconds."""
+_FORMAT = 2
+"""Version of the cached files."""
 _PUBLIC_NAMES = {
     "residual": "way", "lstm": "memory", "head": "scores", "norm1": "before_attention",
     "qkv": "asked", "proj": "attended", "norm2": "before_layer", "mlp": "layer", "norm": "last",
@@ -76,6 +81,18 @@ def get_layout(model: str, data: str) -> tuple[Tensor, ...]:
     """
     if model in HIDDEN_SIZES:
         return get_mlp_layout(model, get_dataset_info(data))
+    return tuple(Tensor(name, tuple(shape), *bounds) for name, shape, *bounds in _read_layout(model, data)["tensors"])
+
+
+def count_submitted_buffers(run: RunSpec) -> int:
+    """Return the number of values that follow the parameters in the models that a run submits."""
+    model = run.workload.model
+    if not run.algorithm.traits.uses_torch or model in HIDDEN_SIZES:
+        return 0
+    return int(_read_layout(model, run.workload.data)["buffers"])
+
+
+def _read_layout(model: str, data: str) -> Any:
     path = get_layout_path(model, data)
     if not path.exists():
         names = list_workload_code(Workload(data, model, 2, lr=0.1))
@@ -85,13 +102,13 @@ def get_layout(model: str, data: str) -> tuple[Tensor, ...]:
         with suppress(FileNotFoundError):  # another process moved it first
             path.replace(final_path)
         path = final_path
-    return tuple(Tensor(name, tuple(shape), *bounds) for name, shape, *bounds in json.loads(path.read_text()))
+    return json.loads(path.read_text())
 
 
 def get_layout_path(model: str, data: str) -> Path:
     """Return the layout's cache path, keyed by the model's source and the dataset's metadata."""
     info = get_dataset_info(data)
-    key = repr((model, info.kind, info.shape, info.num_classes, info.num_samples, info.num_groups)).encode()
+    key = repr((_FORMAT, model, info.kind, info.shape, info.num_classes, info.num_samples, info.num_groups)).encode()
     key += repr((info.label_shape, info.feature_names)).encode() if info.label_shape or info.feature_names else b""
     name = model.rpartition(":")[2]
     digest = hashlib.sha256(key + identify_code(model)).hexdigest()[:16]
@@ -128,13 +145,14 @@ def _compute_layout(model: str, data: str, path: Path) -> None:
         net = build_model(model, info)
         prepare_precision(net)
         check_parameters(model, net)
-        if any(map(is_lazy, net.parameters())):
+        if any(map(is_lazy, (*net.parameters(), *net.buffers()))):
             net = TorchBackend.from_workload(workload, info, open_reader()).module
-    store_layout(model, {name: tuple(p.shape) for name, p in net.named_parameters() if p.requires_grad}, path)
+    store_layout(model, net, path)
 
 
-def store_layout(model: str, shapes: Mapping[str, tuple[int, ...]], path: Path) -> None:
-    """Cache a layout at `path`, given the shapes of the trainable parameters by name."""
+def store_layout(model: str, net: nn.Module, path: Path) -> None:
+    """Cache the layout of a module at `path`."""
+    shapes = {name: tuple(parameter.shape) for name, parameter in net.named_parameters() if parameter.requires_grad}
     layout: list[tuple[str, tuple[int, ...], int, int]] = []
     start = 0
     for name, shape in shapes.items():
@@ -142,4 +160,4 @@ def store_layout(model: str, shapes: Mapping[str, tuple[int, ...]], path: Path) 
         layout.append((public_name, shape, start, start + math.prod(shape)))
         start += math.prod(shape)
     with ensure_writable(path.parent):
-        write_atomically(path, json.dumps(layout))
+        write_atomically(path, json.dumps({"tensors": layout, "buffers": count_buffer_values(net)}))

@@ -31,7 +31,7 @@ def start_gpu() -> None:
 
 @contextmanager
 def seed_global_rngs(seed: int) -> Iterator[None]:
-    """Seed the global RNGs of Python, NumPy and PyTorch, and restore their CPU states afterwards."""
+    """Seed the global RNGs of Python, NumPy and PyTorch, and restore their states afterwards."""
     with keep_global_rngs():
         set_global_seed(seed)
         yield
@@ -39,7 +39,7 @@ def seed_global_rngs(seed: int) -> Iterator[None]:
 
 @contextmanager
 def keep_global_rngs() -> Iterator[None]:
-    """Restore the CPU states of the global RNGs after a block."""
+    """Restore the states of the global RNGs after a block."""
     restore = save_global_rngs()
     try:
         yield
@@ -59,17 +59,20 @@ def set_global_seed(seed: int) -> None:
 
 
 def save_global_rngs() -> Callable[[], None]:
-    """Return a function that restores the current CPU states of the global RNGs."""
+    """Return a function that restores the current states of the global RNGs."""
     import torch
 
     name, keys, *position = np.random.get_state()
     numpy_state: Any = name, np.asarray(keys).tolist(), *position  # NumPy restores a list 15 times as fast as an array
     states = random.getstate(), numpy_state, torch.get_rng_state()
+    gpu_state = torch.cuda.get_rng_state() if torch.cuda.is_initialized() else None  # type: ignore[no-untyped-call]
 
     def restore() -> None:
         random.setstate(states[0])
         np.random.set_state(states[1])
         torch.set_rng_state(states[2])
+        if gpu_state is not None:
+            torch.cuda.set_rng_state(gpu_state)
 
     return restore
 

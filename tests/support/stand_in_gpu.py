@@ -124,6 +124,7 @@ def use_stand_in_gpu() -> Iterator[StandInGpu]:
     functions = {
         "is_available": lambda: True, "device_count": lambda: NUM_GPUS, "init": gpu.start,
         "is_initialized": lambda: gpu.is_started, "manual_seed_all": gpu.seeds.append,
+        "get_rng_state": lambda: torch.zeros(0), "set_rng_state": lambda state: None,
         "mem_get_info": lambda: (MEMORY, MEMORY), "memory_reserved": int, "max_memory_reserved": int,
     }  # fmt: skip
     with ExitStack() as stack:

@@ -24,12 +24,13 @@ lazy from testbed.spec.loader.experiment_name import read_name
 log = logging.getLogger(__name__)
 MAX_NAME_LENGTH = 30
 """Maximum name length that keeps the generated code within the line length limit."""
+LOOP_TEMPLATE = "pytorch"
 SCHEMA_FILE = "experiment.schema.json"
 SCHEMA_COMMENT = f"# yaml-language-server: $schema=./{SCHEMA_FILE}"
 """Line that makes an editor complete and check a file."""
 _NAME = re.compile(r"[a-z][a-z0-9_]*")
 _CLASS = "StartingPoint"
-_IMPORT = f"from testbed.commands.templates.algorithm import Hyper, {_CLASS}\n"
+_IMPORT = re.compile(rf"from testbed\.commands\.templates\.\w+ import Hyper, {_CLASS}\n")
 
 
 class TemplateError(UserError):
@@ -66,8 +67,10 @@ class Scaffold:
         ]
 
 
-def create_algorithm(name: str, cwd: Path, out_dir: Path | None = None, project: Path = PROJECT) -> Scaffold:
-    """Generate an algorithm and its test file.
+def create_algorithm(
+    name: str, cwd: Path, out_dir: Path | None = None, project: Path = PROJECT, *, uses_torch: bool = False
+) -> Scaffold:
+    """Generate an algorithm, with vectors or as a PyTorch loop, and its test file.
 
     The files are written to `out_dir`, or to `cwd` by default. Inside a source checkout, the default is `algorithms/`
     and `tests/sim/` instead.
@@ -78,7 +81,8 @@ def create_algorithm(name: str, cwd: Path, out_dir: Path | None = None, project:
     _check_name(name)
     is_checkout = (project / "tests" / "sim").is_dir()
     in_tree = cwd.resolve().is_relative_to(project) if out_dir is None else out_dir.resolve() == project / "algorithms"
-    algorithm, tests = _read_template("algorithm"), _read_template("algorithm_checks")
+    template = "loop" if uses_torch else "algorithm"
+    algorithm, tests = _read_template(template), _read_template(f"{template}_checks")
     class_name = _make_class_name(name, algorithm + tests)
     if is_checkout and in_tree:
         result = Scaffold(project / "algorithms" / f"{name}.py", project / "tests" / "sim" / f"test_{name}.py", name)
@@ -101,7 +105,8 @@ def copy_algorithm(name: str, template: str, out_dir: Path) -> Scaffold:
     _check_name(name)
     template = resolve_algorithm_name(template)
     if template not in list_algorithm_names():
-        raise TemplateError(f"--template: {format_unknown(template, 'a built-in algorithm', list_algorithm_names())}")
+        names = [LOOP_TEMPLATE, *list_algorithm_names()]
+        raise TemplateError(f"--template: {format_unknown(template, 'a built-in algorithm', names)}")
     sources = render_modules(name, template, _make_class_name(name, read_builtin(template)))
     texts = {out_dir / f"{module}.py": source for module, source in sources.items()}
     algorithm, *helpers = texts
@@ -283,7 +288,7 @@ def _import_from_package(tests: str, name: str, class_name: str) -> str:
     """Rewrite the test template to import from `algorithms/`, keeping the imports sorted."""
     imports = sorted(("Hyper", class_name), key=lambda word: (not (word.isupper() and len(word) > 1), word))
     line = f"from algorithms.{name} import {', '.join(imports)}\n"
-    return tests.replace(_IMPORT, "").replace("from testbed.", f"{line}from testbed.", 1)
+    return _IMPORT.sub("", tests).replace("from testbed.", f"{line}from testbed.", 1)
 
 
 def _import_from_file(tests: str, name: str) -> str:
@@ -291,7 +296,7 @@ def _import_from_file(tests: str, name: str) -> str:
     lines = f'\n{_CLASS} = load_algorithm(Path(__file__).with_name("{name}.py"))\nHyper = {_CLASS}.Hyper\n'
     tests = tests.replace("from testbed.", "from testbed import load_algorithm\nfrom testbed.", 1)
     numpy = "import numpy as np\n"
-    return tests.replace(_IMPORT, lines).replace(numpy, f"from pathlib import Path\n\n{numpy}", 1)
+    return _IMPORT.sub(lines, tests).replace(numpy, f"from pathlib import Path\n\n{numpy}", 1)
 
 
 def _write(texts: dict[Path, str], hint: str = "another directory") -> None:

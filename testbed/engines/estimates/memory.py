@@ -17,6 +17,8 @@ MODEL_COPIES = 12
 """Copies of the model per simulated node: its own, its optimiser's, messages, queued jobs and evaluated replicas."""
 IDLE_COPIES = 5
 """The same for a worker that waits to be sampled again."""
+LOOP_COPIES = 4
+"""Copies of the model in a PyTorch loop: its module, the gradient and two moments."""
 PROCESS_COPIES = 12
 """Copies of the model in an additional process of a simulated run, and in the slots of its jobs."""
 LIVE_ACTIVATIONS = 3
@@ -38,8 +40,8 @@ def select_sim_sizes(runs: Iterable[RunSpec]) -> list[RunSpec]:
     return list(sizes.values())
 
 
-def _identify_size(run: RunSpec) -> tuple[str, int]:
-    return repr(replace(run.workload, lr=0.0)), len(run.network.workers)
+def _identify_size(run: RunSpec) -> tuple[str, int, bool]:
+    return repr(replace(run.workload, lr=0.0)), len(run.network.workers), run.algorithm.traits.uses_torch
 
 
 def _count_idle_workers(run: RunSpec) -> int:
@@ -67,7 +69,17 @@ def estimate_activations(run: RunSpec) -> int:
 
 def estimate_sim_run(run: RunSpec) -> int:
     """Return the peak bytes of a simulated run with one process."""
-    return _estimate_process(run, count_model_copies(run)) + estimate_sim_messages(run)
+    size = _estimate_process(run, count_model_copies(run)) + estimate_sim_messages(run)
+    if run.algorithm.traits.uses_torch:  # each node has its own module
+        size += (len(run.network.workers) + 1) * get_footprint(run).frozen
+    return size
+
+
+def estimate_loop_node(run: RunSpec) -> int:
+    """Return the bytes that a PyTorch loop needs in a process of its own, besides the vectors of any algorithm."""
+    footprint = get_footprint(run)
+    model_bytes = get_model_bytes(run.workload.model, run.workload.data)
+    return LOOP_COPIES * model_bytes + footprint.frozen + run.workload.batch_size * footprint.activations
 
 
 def count_model_copies(run: RunSpec) -> int:

@@ -26,7 +26,7 @@ from testbed.engines.hosts.profile import Profile, describe_host
 from testbed.engines.hosts.refusals import require_supported, require_world_size
 from testbed.engines.hosts.roll_call import call_roll, gather_members, warn_about_tcp_settings
 from testbed.engines.hosts.upload_plan import announce_uploads, list_default_grids, plan_uploads
-from testbed.engines.preflight import require_workload
+from testbed.engines.preflight import require_algorithms, require_workload
 from testbed.errors import UserError
 from testbed.spec.serialisation import serialise
 from testbed.usercode.hidden_globals import mask_environment
@@ -69,6 +69,7 @@ class Session:
         require_supported(sweep)
         launch = Launch.from_environment()
         require_world_size(sweep.runs[0], launch.world_size)
+        require_algorithms(sweep.runs)
         require_workload(sweep.runs)
         return cls(launch, describe_host(sweep, launch), sweep, min(timeout, JOIN_TIMEOUT))
 

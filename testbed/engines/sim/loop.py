@@ -75,6 +75,8 @@ class SimLoop(asyncio.BaseEventLoop):
         self._ready.append(handle)
         return handle
 
+    call_soon_threadsafe = call_soon  # type: ignore[assignment]  # asyncio closes an abandoned generator with this
+
     def _run_once(self) -> None:
         """Run callbacks until the loop is stopped.
 

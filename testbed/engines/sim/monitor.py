@@ -48,6 +48,12 @@ class MonitoredBackend(InlineBackend):
     def add_busy_time(self, seconds: float) -> None:
         self.busy_time += seconds
 
+    def add_samples_of(self, rank: int, samples: int) -> None:
+        super().add_samples_of(rank, samples)
+        if rank == self._rank:
+            self.num_samples += samples
+        self.on_job()
+
     def add_samples(self, samples: int) -> None:
         super().add_samples(samples)
         self.num_samples += samples

@@ -26,6 +26,8 @@ class GuestComputeProvider(ComputeProvider):
             jobs, snapshots = (DoorbellChannel(slots[2 * node.index + offset]) for offset in (0, 1))
             loop = cast(HighResLoop, asyncio.get_running_loop())
             loop.publish_time(jobs.slot.floats[Slot.CLOCK :].data)
-            return SlotBackend(slots, node.rank if node.role == "worker" else -1, tensors, jobs, snapshots)
+            backend = SlotBackend(slots, node.rank if node.role == "worker" else -1, tensors, jobs, snapshots)
+            backend.objective = self.objective
+            return backend
 
         return create

@@ -9,12 +9,16 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
+lazy import torch
 
-from testbed.api import Message, Vector, count_quantised_bytes, dequantise, quantise, split_evenly
+from testbed.api import ComputeError, Message, Vector, count_quantised_bytes, dequantise, quantise, split_evenly
+from testbed.api.tensors import copy_payload, is_vector, pack_tensors, sum_weighted, unpack_tensors
 from testbed.node.learning_rate import SAMPLES, LearningRate, Proposal
-from testbed.node.messaging.ring import Ring, Step
+from testbed.node.messaging.ring import Ring, Step, split_in_units
 from testbed.node.payload import Payload
 from testbed.node.processing_time import MessageProcessor
+from testbed.spec.run import RunSpec
+lazy from testbed.node.messaging.tensor_sums import FlatTensors
 
 ALL_TO_ALL_TAG = "\0all"
 """Suffix of the tags of an all-to-all."""
@@ -28,6 +32,7 @@ class CollectivesMixin:
     _payload: Payload
     _processor: MessageProcessor
     _ring: Ring
+    _run: RunSpec
 
     if TYPE_CHECKING:  # implemented by the node
 
@@ -75,17 +80,23 @@ class CollectivesMixin:
         self, weights: Mapping[str, float], tag: str, vector: Vector, *, version: int = 0, deadline: float | None = None
     ) -> Coroutine[Any, Any, Vector]:
         proposal = self._lr.propose_to_neighbours()
-        return self._execute(partial(self._mix, dict(weights), tag, vector.copy(), version, proposal), tag, deadline)
+        return self._execute(
+            partial(self._mix, dict(weights), tag, copy_payload(vector), version, proposal), tag, deadline
+        )
 
     async def _mix(
         self, weights: dict[str, float], tag: str, vector: Vector, version: int, proposal: Proposal | None
     ) -> Vector:
-        tag, mixed = f"{tag}\0mix", vector.copy()
+        tag = f"{tag}\0mix"
         meta = None if proposal is None else {SAMPLES: proposal.value}
         sends = [self.broadcast(list(weights), tag, vector, version=version, meta=meta)] if weights else []
         received = await self._send_and_receive(sends, [self.recv(tag, peer, version=version) for peer in weights])
         if proposal is not None:
             self._lr.mix(proposal, [message.meta[SAMPLES] for message in received], list(weights.values()))
+        if not is_vector(vector):
+            terms = [vector, *(message.tensors for message in received)]
+            return sum_weighted(terms, [1 - sum(weights.values()), *weights.values()])  # type: ignore[no-any-return]
+        mixed = vector.copy()
         for weight, other in zip(weights.values(), received, strict=True):
             mixed += np.float32(weight) * (other.vector - vector)  # differences, as 3 * (1/3) != 1 in float32
         return mixed
@@ -95,6 +106,9 @@ class CollectivesMixin:
     def reduce_scatter(
         self, group: Sequence[str], tag: str, vector: Vector, *, deadline: float | None = None
     ) -> Coroutine[Any, Any, Vector]:
+        if not is_vector(vector):
+            part = self.reduce_scatter(group, tag, _flatten_float32(vector, "reduce_scatter").vector, deadline=deadline)
+            return _apply(lambda part: torch.tensor(part, device=self._run.torch.device), part)
         return self._execute(
             partial(self._reduce_scatter, group, tag, vector.copy(), self._lr.propose()), tag, deadline
         )
@@ -115,6 +129,11 @@ class CollectivesMixin:
         deadline: float | None = None,
         payload_bytes: int | None = None,
     ) -> Coroutine[Any, Any, Vector]:
+        if not is_vector(part):
+            operation = partial(
+                self._gather_parts, group, tag, pack_tensors(part)[0], payload_bytes, self._lr.propose()
+            )
+            return _apply(_unpack_all, self._execute(operation, tag, deadline))
         operation = partial(self._all_gather, group, tag, part.copy(), payload_bytes, self._lr.propose())
         return self._execute(operation, tag, deadline)
 
@@ -141,6 +160,11 @@ class CollectivesMixin:
         deadline: float | None = None,
         payload_bytes: int | None = None,
     ) -> Coroutine[Any, Any, list[Vector]]:
+        if not all(map(is_vector, parts)):
+            packed = [pack_tensors(part)[0] for part in parts]
+            return _apply(
+                _unpack_all, self.all_to_all(group, tag, packed, deadline=deadline, payload_bytes=payload_bytes)
+            )
         copies = [part.copy() for part in parts]
         operation = partial(self._all_to_all, group, tag, copies, payload_bytes, self._lr.propose())
         return self._execute(operation, tag, deadline)
@@ -173,17 +197,23 @@ class CollectivesMixin:
         deadline: float | None = None,
         payload_bytes: int | None = None,
     ) -> Coroutine[Any, Any, Vector]:
-        vector = vector.copy()
         nbytes = payload_bytes if self._payload.has_shapes else None
         reduce = self._all_reduce if bits is None else partial(self._quantised_all_reduce, bits)
-        return self._execute(partial(reduce, group, tag, vector, nbytes, self._lr.propose()), tag, deadline)
+        if is_vector(vector):
+            return self._execute(partial(reduce, group, tag, vector.copy(), nbytes, self._lr.propose()), tag, deadline)
+        flat = FlatTensors(vector) if bits is None else _flatten_float32(vector, "all_reduce with bits")
+        if not flat.is_float32:
+            reduce = partial(self._all_reduce, addend=flat.addend, unit=flat.unit)
+        operation = partial(reduce, group, tag, flat.vector, nbytes, self._lr.propose())
+        return _apply(flat.restore, self._execute(operation, tag, deadline))
 
     async def _all_reduce(
-        self, group: Sequence[str], tag: str, vector: Vector, payload_bytes: int | None, proposal: Proposal | None
-    ) -> Vector:
+        self, group: Sequence[str], tag: str, vector: Vector, payload_bytes: int | None, proposal: Proposal | None,
+        addend: Any = None, unit: int = 1,
+    ) -> Vector:  # fmt: skip
         index, size = self._get_index(group), len(group)
         nbytes = None if payload_bytes is None else round(payload_bytes / size)
-        shard, steps = _plan_scatter(tag, vector, index, size)
+        shard, steps = _plan_scatter(tag, vector, index, size, addend, unit)
         sums = await self._ring.circulate(group, steps + _plan_gather(tag, size), shard, nbytes, size, proposal)
         return np.concatenate(_sort_gathered(sums, index))
 
@@ -207,10 +237,31 @@ class CollectivesMixin:
         return np.concatenate([dequantise(message, size, bits) for message, size in zip(sums, sizes, strict=True)])
 
 
-def _plan_scatter(tag: str, vector: Vector, index: int, size: int) -> tuple[Vector, list[Step]]:
-    """Return the first shard and the steps of a reduce-scatter that ends with the sum of shard `index`."""
-    shards, tag = split_evenly(len(vector), size), f"{tag}\0scatter"
-    steps = [Step(tag, step, vector[shards[(index - 1 - step) % size]]) for step in range(1, size)]
+async def _apply(function: Callable[[Any], Any], operation: Coroutine[Any, Any, Any]) -> Any:
+    return function(await operation)
+
+
+def _unpack_all(vectors: Sequence[Vector]) -> list[Any]:
+    return list(map(unpack_tensors, vectors))
+
+
+def _flatten_float32(tensors: Any, call: str) -> FlatTensors:
+    flat = FlatTensors(tensors)
+    if not flat.is_float32:
+        raise ComputeError(f"{call} takes only float32 tensors; convert them with float(), or use plain all_reduce")
+    return flat
+
+
+def _plan_scatter(
+    tag: str, vector: Vector, index: int, size: int, addend: Any = None, unit: int = 1
+) -> tuple[Vector, list[Step]]:
+    """Return the first shard and the steps of a reduce-scatter that ends with the sum of shard `index`.
+
+    `addend` replaces the vector in additions, if that holds other types than float32.
+    """
+    shards, tag = split_in_units(len(vector), size, unit), f"{tag}\0scatter"
+    addend = vector if addend is None else addend
+    steps = [Step(tag, step, addend[shards[(index - 1 - step) % size]], unit) for step in range(1, size)]
     return vector[shards[index - 1]], steps
 
 

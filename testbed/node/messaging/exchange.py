@@ -20,6 +20,7 @@ from typing import Any
 import numpy as np
 
 from testbed.api import Message, PeerLostError, Vector
+from testbed.api.tensors import copy_payload
 from testbed.record.tables import BUSY_TAG, REQUEST_TAG
 
 # Tag values are stored in the `messages` table and must not change.
@@ -229,7 +230,7 @@ class ExchangeProtocol:
             # reply and the next vector, and control messages can overtake vectors.
             self._post(sender, CONFIRM, np.empty(0, np.float32), seq, {})
         else:
-            vector = self._get_vector().copy()
+            vector = copy_payload(self._get_vector())
             self._on_recv(message)
             self._post(sender, REPLY, vector, seq, {})
 

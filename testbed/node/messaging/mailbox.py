@@ -8,6 +8,7 @@ from functools import cached_property
 from itertools import count
 
 from testbed.api import Message, PeerLostError
+from testbed.api.tensors import get_payload
 
 RequiredPeers = Callable[[], Iterable[str]]
 """Callback returning the peers that the caller still needs messages from."""
@@ -68,7 +69,7 @@ class Mailbox:
 
     def has_vectors(self) -> bool:
         """Return whether any unread message has a vector."""
-        return any(len(message.vector) for messages in self._unread.values() for message in messages.values())
+        return any(len(get_payload(message)) for messages in self._unread.values() for message in messages.values())
 
     def clear(self) -> None:
         """Forget all messages, pending receives and callbacks, but not the lost peers."""

@@ -9,9 +9,10 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import cached_property, partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from testbed.api import MembershipEvent, Message, PeerLostError, Vector
+from testbed.api.tensors import TensorMessage, get_payload
 from testbed.node.messaging.failure_detector import PING, PONG, FailureDetector
 from testbed.node.messaging.point_to_point import CURRENT_MODEL, PointToPointMixin
 from testbed.node.placement import Participants
@@ -85,7 +86,7 @@ class MembershipMixin(PointToPointMixin):
         return peer not in self.mailbox.lost_peers
 
     def on_membership_change(self, callback: Callable[[str, MembershipEvent], None]) -> None:
-        self._listeners.append(callback)
+        self._listeners.append(self._isolate(callback))
 
     async def wait_for_peer(self) -> str:
         future: asyncio.Future[str] = asyncio.get_running_loop().create_future()
@@ -106,17 +107,21 @@ class MembershipMixin(PointToPointMixin):
         return [peer for peer in peers if is_active and self._detector.is_silent(peer, start)]
 
     async def join(self, get_model: Callable[[], Vector]) -> Vector:
-        model = self.initial_model()
+        model = self._get_first_model()
         for peer in self._participants.sort_by_rtt(self.name, self.peers) if self.restarted else ():
             with suppress(PeerLostError):
-                if len(vector := (await self.pull(peer, name=CURRENT_MODEL)).vector):  # empty if it is joining too
-                    model = vector
+                message = await self.pull(peer, name=CURRENT_MODEL)
+                if len(get_payload(message)):  # empty if it is joining too
+                    model = message.tensors if isinstance(message, TensorMessage) else message.vector
                     break
         else:
             if self.restarted:
                 self.log(note_names.FROM_SCRATCH, 1)
         self._get_model = get_model
         return model
+
+    def _get_first_model(self) -> Any:
+        return self.initial_model()
 
     def log_accepted(self, worker: str, version: int) -> None:
         self.log(note_names.ACCEPTED, version, worker)

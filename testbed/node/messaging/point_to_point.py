@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from testbed.api import Message, PeerLostError, Task, Vector
+from testbed.api.tensors import copy_payload, get_payload
 from testbed.node.messaging.collectives import CollectivesMixin
 from testbed.node.messaging.exchange import ExchangeProtocol
 from testbed.node.messaging.mailbox import Mailbox
@@ -40,6 +41,8 @@ class PointToPointMixin(CollectivesMixin):
 
         def _watch(self, peer: str) -> None: ...
 
+        def _isolate[**P, T](self, callback: Callable[P, T]) -> Callable[P, T]: ...
+
     def _init_point_to_point(self) -> None:
         self._disconnected: set[str] = set()
         """Lost peers whose connections are closed, as opposed to those that are only suspected."""
@@ -63,7 +66,8 @@ class PointToPointMixin(CollectivesMixin):
         elif message.tag == PULL_REPLY:
             _, future = self._pulls.get(int(message.meta["pull"]), ("", None))
             if future is not None and not future.done():
-                future.set_result(Message(message.sender, message.meta["name"], message.version, message.vector, {}))
+                name = message.meta["name"]
+                future.set_result(type(message)(message.sender, name, message.version, get_payload(message), {}))
         else:
             return self._exchanges.handle_control(message)
         return True
@@ -88,7 +92,7 @@ class PointToPointMixin(CollectivesMixin):
     # Publish and pull
 
     def publish(self, vector: Vector, version: int, *, name: str = "model", payload_bytes: int | None = None) -> None:
-        self._published[name] = version, vector.copy(), payload_bytes
+        self._published[name] = version, copy_payload(vector), payload_bytes
         self._pull_requests = [request for request in self._pull_requests if not self._serve_pull(request)]
 
     def _serve_pull(self, request: Message) -> bool:
@@ -128,7 +132,7 @@ class PointToPointMixin(CollectivesMixin):
     def on_exchange(
         self, give: Callable[[], Vector], take: Callable[[Message], None], *, at_once: bool = False
     ) -> None:
-        self._exchanges.register(give, take, at_once)
+        self._exchanges.register(self._isolate(give), self._isolate(take), at_once)
 
     async def exchange(self, peer: str, *, deadline: float | None = None) -> Message:
         self._watch(peer)

@@ -65,6 +65,14 @@ class Step(NamedTuple):
     version: int
     addend: Vector | None = None
     """Local contribution to the shard that arrives in this step."""
+    unit: int = 1
+    """Number of values that hold one number of a wider type, and must not be split."""
+
+
+def split_in_units(length: int, count: int, unit: int) -> list[slice]:
+    """Like `split_evenly`, at multiples of `unit`."""
+    parts = split_evenly(length // unit, count)
+    return parts if unit == 1 else [slice(part.start * unit, part.stop * unit) for part in parts]
 
 
 class _Piece(NamedTuple):
@@ -265,7 +273,7 @@ class _Operation:
         """Queue the pieces of the initial shard. Operations that were spawned together have all started by now."""
         count = self._plan(self._size) if self._ring.is_large(self._right, len(self._group)) else 1
         self._is_pipelined = count > 1 or self._get_interval is not None
-        for part in split_evenly(len(self._shard), count):
+        for part in split_in_units(len(self._shard), count, self._steps[0].unit):
             self._outbox.put_nowait(_Piece(self._shard[part], count, len(self._shard)))
 
     def _join_pipeline(self, length: int) -> None:
@@ -279,14 +287,14 @@ class _Operation:
         """Receive the next shard or, in a pipelined operation, all remaining shards."""
         recv, left = self._node.recv, self._left
         while self._num_received < len(self._steps):
-            tag, version, addend = self._steps[self._num_received]
+            tag, version, addend, unit = self._steps[self._num_received]
             message = await recv(tag, left, version=version)
             count, length = message.meta.get("pieces", 1), message.meta.get("length", len(message.vector))
             if self._proposed:
                 self._proposed.append(message.meta[SAMPLES])
             if count > 1 and not self._is_pipelined:
                 self._join_pipeline(length)
-            parts = [] if addend is None else split_evenly(len(addend), count)
+            parts = [] if addend is None else split_in_units(len(addend), count, unit)
             self._results.append(pieces := [])
             for index in range(count):
                 if index:

@@ -25,6 +25,7 @@ from testbed.record.tables import RING_TAGS
 from testbed.runner.validation.smoke_test_main import SyntheticObjective
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import FlowModel, RunSpec
+from testbed.workload.objective import Objective
 from testbed.workload.optimiser import Optimiser
 
 MODELS_PER_WORKER = 6
@@ -54,6 +55,16 @@ class _CountingObjective(SyntheticObjective):
     ) -> tuple[Vector, float]:  # fmt: skip
         gradient, loss = self.gradient(model, rank, first)
         return model - gradient, loss
+
+
+class _LoopObjective(Objective):
+    """The real workload, which a PyTorch loop needs. Each batch counts as a gradient."""
+
+    num_gradients = 0
+
+    def read_whole_batch(self, rank: int, start: int, size: int) -> Any:
+        self.num_gradients += 1
+        return super().read_whole_batch(rank, start, size)
 
 
 def estimate_scale_error(scaled: RunSpec, full: RunSpec) -> ScaleEstimate:
@@ -154,7 +165,13 @@ def _get_step(row: dict[str, Any]) -> tuple[bool, int]:
 
 def _simulate_messages(run: RunSpec, model: FlowModel) -> Sequence[dict[str, Any]]:
     run = replace(run, engine="sim", sim=model, failures=(), compute=replace(run.compute, measured=False))
-    objective, num_workers = _CountingObjective(run), len(run.network.workers)
+    objective: _CountingObjective | _LoopObjective
+    if run.algorithm.traits.uses_torch:
+        run = replace(run, torch=replace(run.torch, device="cpu"))
+        objective = _LoopObjective.from_run(run)
+    else:
+        objective = _CountingObjective(run)
+    num_workers = len(run.network.workers)
     max_gradients = max(3 * num_workers, min(MAX_GRADIENTS, MAX_GRADIENT_VALUES // objective.dimension))
     remaining = MODELS_PER_WORKER * num_workers * (run.workload.payload or 0) * run.workload.scale
     messages: Sequence[dict[str, Any]] = ()

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from testbed.engines.sim.startup.standby import has_standby
 from testbed.errors import UserError
+from testbed.spec.training import TRAINING_FIELDS
 from testbed.usercode.confinement.execution import run_confined
 from testbed.usercode.search import build_child_env
 
@@ -16,6 +17,8 @@ if TYPE_CHECKING:
 
 TIMEOUT = 60.0
 """Total timeout in seconds, including the import of torch. On timeout, the remaining algorithms are skipped."""
+LOAD_TIMEOUT = 900.0
+"""Further seconds if a test loads the workload."""
 BRIEF_SNAPSHOTS = 5
 """Number of snapshots after which a brief test passes."""
 
@@ -29,7 +32,11 @@ def run_smoke_tests(runs: Iterable[RunSpec], hint: str = "", *, brief: bool = Fa
         UserError: If an algorithm raises an exception. The message includes its source line, the last output, the
             traceback and `hint`.
     """
-    custom = {(run.algorithm.file, repr(run.algorithm.hyper)): run for run in runs if run.algorithm.file}
+    custom = {
+        (identify_test(run), repr(run.algorithm.hyper)): run
+        for run in runs
+        if run.algorithm.file or run.algorithm.traits.uses_torch
+    }
     if not custom:
         return
     request = pickle.dumps([*custom.values()])
@@ -39,12 +46,26 @@ def run_smoke_tests(runs: Iterable[RunSpec], hint: str = "", *, brief: bool = Fa
             [scratch, str(BRIEF_SNAPSHOTS)] if brief else [scratch],
             input=request,
             env=build_child_env(),
-            timeout=TIMEOUT,
+            timeout=TIMEOUT + LOAD_TIMEOUT * any(map(needs_workload, custom.values())),
             fork=_can_fork(),
         )
     if errors := result.stdout.decode(errors="replace").split("\0")[:-1]:
         distinct = {error.partition("\n")[0]: error for error in errors}
         raise UserError("\n".join([*distinct.values(), hint]).rstrip())
+
+
+def needs_workload(run: RunSpec) -> bool:
+    """Return whether a test needs the real model and data, rather than synthetic gradients."""
+    return run.algorithm.traits.uses_torch or run.workload.has_torch_optimiser
+
+
+def identify_test(run: RunSpec) -> tuple[object, ...]:
+    """Return a value that runs share if only their hyperparameters, or the values of their training keys, differ."""
+    algorithm, workload = run.algorithm, run.workload
+    if not algorithm.traits.uses_torch:
+        return algorithm.file, workload.optimiser
+    is_set = [bool(getattr(workload, name)) for name in (*TRAINING_FIELDS, "loss", "training_step")]
+    return algorithm.file, algorithm.label, workload.model, workload.data, workload.optimiser, *is_set
 
 
 def _can_fork() -> bool:

@@ -77,7 +77,7 @@ class _Trial:
     def _train(self, steps: int) -> Values:
         for batch in islice(self._batches, steps):
             with suppress(*FAILURES):  # a Lightning module may skip a batch
-                self._step.compute_loss(self._step.run_copy(batch)).backward()  # type: ignore[no-untyped-call]
+                self._step.compute_loss(self._step.run_copy(batch)).backward()
         return self._copy_buffers()
 
     def _find_cause(self, initial: Values, trained: Values) -> str:

@@ -1,5 +1,6 @@
 """Conventions for separating a collated batch into inputs and targets."""
 
+import copy
 from collections.abc import Callable, Mapping
 from types import ModuleType
 from typing import Any
@@ -28,6 +29,20 @@ def split_batch(batch: Any) -> tuple[Any, Any]:
             return batch[0], batch[1] if len(batch) == 2 else None
         return tuple(batch[:-1]), batch[-1]
     return batch, next((getattr(batch, key) for key in TARGET_KEYS if hasattr(batch, key)), None)
+
+
+def replace_target(batch: Any, target: Any, new: Any) -> Any:
+    """Return a shallow copy of a batch with another target. Inputs that do not contain it are returned as they are."""
+    if isinstance(batch, Mapping):
+        key = next((key for key in (*TARGET_KEYS, *batch) if batch.get(key) is target), None)
+        return batch if key is None else {**batch, key: new}
+    if isinstance(batch, (tuple, list)) and batch[-1] is target:
+        items = [*batch[:-1], new]
+        return batch._make(items) if hasattr(batch, "_make") else items
+    if name := next((key for key in TARGET_KEYS if getattr(batch, key, None) is target), None):
+        batch = copy.copy(batch)
+        setattr(batch, name, new)
+    return batch
 
 
 def open_objects(value: Any, depth: int = 4) -> Any:

@@ -31,6 +31,8 @@ class Buffers:
         self.spectral_norms = SpectralNorms(net)
         self.stateful = {name: net.get_buffer(name).clone() for name in self.spectral_norms.buffer_names}
         """Initial values of the other buffers that change in a training step."""
+        self.has_spectral_vectors = False
+        """Whether the loaded model has brought the vectors of its spectral norms, so that they are not recomputed."""
         self.first_updates: dict[str, torch.Tensor] = {}
         """The values that the first steps gave to those that belong to no spectral norm."""
 
@@ -89,7 +91,8 @@ class Buffers:
         """Restore the stateful buffers, so that a step does not depend on the jobs that its process ran earlier."""
         for name, value in self.stateful.items():
             attrgetter(name)(self._net).detach().copy_(value)
-        self.spectral_norms.update()
+        if not self.has_spectral_vectors:
+            self.spectral_norms.update()
 
     def get_statistics(self) -> list[torch.Tensor]:
         """Return a copy of the running statistics of the layers that are not frozen."""

@@ -196,7 +196,7 @@ def list_written_parameters(step: Step, sample: Batch) -> dict[str, bool]:
         before = {name: _summarise(parameter) for name, parameter in net.named_parameters()}
         result = step.run_copy(sample)
         with suppress(UserCodeError, RuntimeError):  # the loss may be undefined for these parameters
-            step.compute_loss(result).backward()  # type: ignore[no-untyped-call]
+            step.compute_loss(result).backward()
         return {
             name: parameter.requires_grad
             for name, parameter in net.named_parameters()

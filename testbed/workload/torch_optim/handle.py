@@ -5,9 +5,9 @@ from typing import Any, Protocol
 
 import numpy as np
 
-from testbed.api import Tensor, Vector
+from testbed.api import ComputeError, Tensor, Vector
 from testbed.spec.run import Workload
-from testbed.workload.optimiser import Optimiser, StepCallback
+from testbed.workload.optimiser import Optimiser, StepCallback, view_as_vector
 
 
 class LiveState(Protocol):
@@ -63,6 +63,16 @@ class TorchOptimiser(Optimiser):
         return other
 
     def get_state(self) -> tuple[Vector, int]:
+        if self._workload.traits.is_stateless:
+            return np.empty(0, np.float32), self.steps
+        state = self._pack()
+        if len(state) and not state[-1]:  # see `Packer.pack`
+            problem = "get_state needs momentum or Adam's moments, but this optimiser has another state"
+            loop = "set uses_torch = True, and read node.build_optimiser(model).state by name"
+            raise ComputeError(f"{problem}; to copy it, call pack_state; to change it, {loop}")
+        return state, self.steps
+
+    def pack_state(self) -> tuple[Vector, int]:
         return self._pack(), self.steps
 
     def set_state(self, buffers: Vector, steps: int) -> None:
@@ -70,6 +80,7 @@ class TorchOptimiser(Optimiser):
         self.steps = steps
 
     def step(self, model: Vector, gradient: Vector, lr: float, *, raw: bool = False, is_all_used: bool = False) -> None:
+        model, gradient = view_as_vector(model), view_as_vector(gradient)
         if len(model) != self._size or len(gradient) != self._size:
             problem = f"a PyTorch optimiser updates whole models of {self._size:,} values, but got {len(model):,}"
             raise ValueError(f"{problem}; pass the whole model, or give this algorithm a built-in optimiser")

@@ -1,8 +1,9 @@
 """The state of PyTorch optimisers as one float32 vector, for shared memory and for messages.
 
-The vector holds the tensors, then a pickle of everything else with one byte in each value, and finally that pickle's
-checksum and length. Unpacked tensors are views of the vector, so a step that updates them in place copies nothing.
-An average of such vectors is the average of their float32 tensors, as long as their pickles are equal.
+The vector holds the tensors, then a pickle of everything else with one byte in each value, then that pickle's checksum
+and length. The last value is 1 if the tensors start with momentum or Adam's moments, each in the layout of the model,
+as those of a built-in optimiser do. Unpacked tensors are views of the vector, so a step that updates them in place
+copies nothing. An average of such vectors is the average of their float32 tensors, as long as their pickles are equal.
 
 A state may come from another machine, so unpickling can create only containers and the optimisers' own classes.
 """
@@ -17,6 +18,7 @@ import types
 import zlib
 from collections.abc import Callable, Sequence
 from functools import reduce
+from itertools import product
 from typing import Any
 
 import numpy as np
@@ -26,7 +28,8 @@ from torch.optim import Optimizer
 from testbed.api import Vector
 from testbed.usercode.errors import UserCodeError
 
-_TRAILER = struct.Struct("<II")
+_TRAILER = struct.Struct("<II?")
+_MOMENTS = (("exp_avg", "exp_avg_sq"), ("momentum_buffer",), ("exp_avg",))
 _CONTAINERS = (
     dict, list, set, tuple, range, slice, int, float, complex, torch.Size, torch.device,
     collections.defaultdict, collections.OrderedDict, collections.deque, collections.Counter,
@@ -54,6 +57,7 @@ class Packer:
     def __init__(self, module: torch.nn.Module, example: Sequence[Optimizer], device: str) -> None:
         """Create a packer. `example` has new optimisers, in which every process finds the same references."""
         self.device = device
+        self._parameters = [parameter for parameter in module.parameters() if parameter.requires_grad]
         self.shared: list[Any] = [*module.parameters(), *module.modules(), *_CONTAINERS]
         self.indices = {id(item): index for index, item in enumerate(self.shared)}
         self.packages: set[str] = set()
@@ -68,6 +72,17 @@ class Packer:
         self.indices[_identify(code)] = len(self.shared)
         self.shared.append(code)
 
+    def _list_moments(self, optimisers: Sequence[Optimizer]) -> list[tuple[int, torch.Tensor | None]]:
+        """Return the size and the tensor of each moment of each parameter, or nothing for another kind of state."""
+        states = {id(p): (p, state) for optimiser in optimisers for p, state in optimiser.state.items() if state}
+        names = [_name_full_tensors(*item) for item in states.values()]
+        for moments in _MOMENTS if names else ():
+            # Adam may keep a further tensor, as with AMSGrad. Beside one moment, it could be mistaken for the second.
+            if all(own == set(moments) or (len(moments) == 2 and own > set(moments)) for own in names):
+                rows = product(moments, self._parameters)
+                return [(p.numel(), states[id(p)][1][name] if id(p) in states else None) for name, p in rows]
+        return []
+
     def pack(self, optimisers: Sequence[Optimizer], memory: Vector | None = None) -> Vector:
         """Return the state of optimisers, at the start of `memory` if that is given. It may hold their tensors already.
 
@@ -76,12 +91,14 @@ class Packer:
         """
         file = io.BytesIO()
         pickler = _Pickler(file, self)
+        moments = self._list_moments(optimisers)
+        unused = pickler.reserve(moments)
         try:
             pickler.dump(optimisers)
         except (pickle.PicklingError, TypeError) as error:
             raise UserCodeError(f"the optimiser's state cannot be stored ({error}); keep it in tensors") from error
         pickled = file.getvalue()
-        data = pickled + _TRAILER.pack(zlib.crc32(pickled), len(pickled))
+        data = pickled + _TRAILER.pack(zlib.crc32(pickled), len(pickled), bool(moments))
         size = pickler.size + len(data)
         if memory is None:
             memory = np.zeros(size, np.float32)
@@ -97,6 +114,8 @@ class Packer:
         ]
         for (start, _), source in zip(moved, sources, strict=True):
             _view(memory, start, source.dtype, source.shape).copy_(source.detach())
+        for part in unused:
+            memory[part] = 0
         memory[pickler.size : size] = np.frombuffer(data, np.uint8)
         if pickler.tensors and not moved:
             self._views[address] = pickled, optimisers
@@ -108,7 +127,7 @@ class Packer:
         Raises:
             UserCodeError: If the vector is no such state.
         """
-        checksum, length = _TRAILER.unpack(_to_bytes(vector[-_TRAILER.size :]).rjust(_TRAILER.size))
+        checksum, length, _ = _TRAILER.unpack(_to_bytes(vector[-_TRAILER.size :]).rjust(_TRAILER.size))
         data = _to_bytes(vector[-_TRAILER.size - length : -_TRAILER.size])
         if not data or zlib.crc32(data) != checksum:
             problem = "the state of a PyTorch optimiser was altered"
@@ -118,6 +137,14 @@ class Packer:
             return list(views)
         optimisers: list[Optimizer] = _Unpickler(io.BytesIO(data), self, vector).load()
         return optimisers
+
+
+def _name_full_tensors(parameter: Any, state: Any) -> set[str]:
+    """Return the keys of a parameter's state that hold a float32 value for each of its own."""
+    if not isinstance(parameter, torch.Tensor) or not isinstance(state, dict):
+        return set()
+    tensors = {name: value for name, value in state.items() if isinstance(value, torch.Tensor) and name != "step"}
+    return {name for name, value in tensors.items() if value.shape == parameter.shape and value.dtype is torch.float32}
 
 
 def _to_bytes(values: Vector) -> bytes:
@@ -145,6 +172,19 @@ class _Pickler(pickle.Pickler):
         self.tensors: list[tuple[int, torch.Tensor]] = []
         """Each tensor, after its offset in the vector."""
         self.size = 0
+        self._reserved: dict[int, int] = {}
+
+    def reserve(self, tensors: Sequence[tuple[int, torch.Tensor | None]]) -> list[slice]:
+        """Put some tensors first, without gaps, and return the parts that stay empty."""
+        unused = []
+        for size, tensor in tensors:
+            if tensor is None:
+                unused.append(slice(self.size, self.size + size))
+            else:
+                self._reserved[id(tensor)] = self.size
+            self.size += size
+        self.size += -self.size % 4
+        return unused
 
     def reducer_override(self, item: Any) -> Any:
         if item is _call or item is _set_attributes:
@@ -168,6 +208,9 @@ class _Pickler(pickle.Pickler):
         return NotImplemented
 
     def _place(self, tensor: torch.Tensor) -> int:
+        if id(tensor) in self._reserved:
+            self.tensors.append((self._reserved[id(tensor)], tensor))
+            return self._reserved[id(tensor)]
         start = self.size
         self.tensors.append((start, tensor))
         self.size += -(-tensor.nbytes // 16) * 4  # which keeps every type aligned

@@ -20,7 +20,7 @@ from torch.utils.data import (
     default_collate,
 )
 
-from testbed.engines.preflight import require_workload
+from testbed.engines.preflight import require_algorithms
 from testbed.engines.sim.trial import trial
 from testbed.errors import UserError
 from testbed.node.algorithm_loader import load_algorithm
@@ -438,5 +438,5 @@ def test_only_a_buffer_that_changes_the_outputs_is_found(directory, monkeypatch,
 
 def test_model_is_refused_by_the_name_of_its_buffer(directory):
     with pytest.raises(UserError, match='model: training updates the buffer "state"'):
-        require_workload([make_run(directory, model=":Stateful")])
-    require_workload([make_run(directory, model=model) for model in (":spectral", ":instance_norm", ":normed")])
+        require_algorithms([make_run(directory, model=":Stateful")])
+    require_algorithms([make_run(directory, model=model) for model in (":spectral", ":instance_norm", ":normed")])

@@ -64,7 +64,7 @@ def _find_frequencies(sampler: Any, weights: Array, label: str) -> Array | None:
         # therefore in an epoch with the probability 1 - exp(-weight * t), for the t that gives the epoch its size.
         t = brentq(lambda t: -np.expm1(-frequencies * t).sum() - sampler.num_samples, 0, 50, xtol=1e-30, maxiter=1000)
         frequencies = -np.expm1(-frequencies * t)
-    return frequencies / frequencies.mean()
+    return frequencies / frequencies.mean()  # type: ignore[no-any-return]
 
 
 def _is_uniform(sampler: Any, indices: Array, size: int) -> bool:
