@@ -3,6 +3,7 @@
 import ast
 import builtins
 import os
+import re
 import warnings
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -10,9 +11,12 @@ from typing import Any
 
 from testbed.usercode.credentials import MIN_MASKED_LENGTH, is_credential
 from testbed.usercode.hidden_globals import EXPRESSION_NAMES, iter_texts
+from testbed.usercode.inputs.variables import is_machine_variable
 
 _READERS = frozenset(("environ", "environb", "getenv", "getenvb", "expandvars", "dotenv_values", "getpass", "userdata"))
 """Names through which code reads the environment, a password prompt or Colab's secrets."""
+_READ = re.compile(r"(os\.)?(environ|environ\.get|getenv)")
+_CONVERSIONS = ("int", "str", "os.path.join")
 
 
 class GlobalOrigins:
@@ -47,6 +51,50 @@ class GlobalOrigins:
             if variable in self._literals and os.environ[variable] == value:
                 return f"os.environ[{variable!r}]"
         return ""
+
+    def find_machine_formula(self, name: str) -> str:
+        """Return the assignments that compute a variable from constants and the machine's or the job's variables alone.
+
+        Return an empty string if it may depend on anything else.
+        """
+        statements: dict[str, None] = {}
+
+        def is_formula(node: ast.AST | None) -> bool:
+            match node:
+                case ast.Subscript(reader, ast.Constant(str(variable))) if _READ.fullmatch(ast.unparse(reader)):
+                    return is_machine_variable(variable)
+                case ast.Call(reader, [ast.Constant(str(variable)), *rest], []) if _READ.fullmatch(ast.unparse(reader)):
+                    return is_machine_variable(variable) and all(map(is_formula, rest))
+                case ast.Call(function, parts, []) if ast.unparse(function) in _CONVERSIONS:
+                    return all(map(is_formula, parts))
+                case ast.JoinedStr(parts) | ast.BoolOp(_, parts):
+                    return all(map(is_formula, parts))
+                case ast.BinOp(first, _, second) | ast.FormattedValue(first, _, second):
+                    return is_formula(first) and is_formula(second)
+                case ast.Name(other):
+                    assignment = self._find_only_assignment(other)
+                    if assignment is None:
+                        return False
+                    if ast.unparse(assignment) in statements:
+                        return True
+                    statements[ast.unparse(assignment)] = None
+                    return is_formula(assignment.value)
+            return node is None or isinstance(node, ast.Constant)
+
+        return "\n".join(statements) if is_formula(ast.Name(name)) else ""
+
+    def _find_only_assignment(self, name: str) -> ast.Assign | None:
+        """Return the statement that binds a name, unless another one does too, as an edited cell of a notebook may."""
+        assignments = []
+        num_bindings = 0
+        for node in self._nodes:
+            match node:
+                case ast.Assign([ast.Name(target)]) if target == name:
+                    assignments.append(node)
+                case ast.Name(target, ast.Store()) | ast.arg(target) | ast.alias(target, None) | ast.alias(_, target):
+                    num_bindings += target == name
+        is_unique = num_bindings == len(assignments) and len(set(map(ast.dump, assignments))) == 1
+        return assignments[0] if is_unique else None
 
     def _iter_distinctive_variables(self) -> Iterator[str]:
         """Yield the variables whose values a text is unlikely to contain by chance, as it may a word or a path."""

@@ -106,6 +106,31 @@ def test_digest_of_the_code_follows_the_value(tmp_path: Path) -> None:
     assert len({hash_code(text.encode()) for text in (hidden, other, edited)}) == 3
 
 
+@pytest.mark.parametrize(
+    ("statements", "repeats"),
+    [
+        ("VALUE = os.environ['SLURM_JOB_ID']", False),
+        ("VALUE = int(os.getenv('SLURM_JOB_ID', '0'))", False),
+        ("JOB = os.environ.get('SLURM_JOB_ID') or 'local'\nVALUE = os.path.join('logs', f'job-{JOB}')", False),
+        ("VALUE = os.environ['SLURM_ARRAY_TASK_ID']", True),
+        ("VALUE = os.environ['SLURM_JOB_ID'] + os.environ['PIN']", True),
+        ("VALUE = os.environ['SLURM_JOB_ID']\nVALUE += os.environ['PIN']", True),
+        ("RATE = NUMBER\nVALUE = f'{os.getenv(\"HOME\")}/{RATE}'", True),
+    ],
+)
+def test_digest_of_the_code_ignores_the_job(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, statements: str, repeats: bool
+) -> None:
+    digests = set()
+    for number in ("101", "102"):
+        for name in ("SLURM_JOB_ID", "SLURM_ARRAY_TASK_ID", "PIN"):
+            monkeypatch.setenv(name, number)
+        reference, text, value = export_script(tmp_path / f"job{number}.py", statements.replace("NUMBER", number))
+        assert load_function(reference)() == value
+        digests.add(hash_code(text.encode()))
+    assert (len(digests) == 2) == repeats
+
+
 def test_later_command_needs_the_same_value(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     reference, _, _ = export_script(tmp_path / "script.py", "VALUE = int(os.getenv('PIN'))")
     forget_hidden_globals()
