@@ -41,7 +41,7 @@ KNOWN_TOKEN = re.compile(
 _ALWAYS_SECRET = re.compile(r"TOKEN|BEARER|JWT|PWD", re.IGNORECASE)
 _PLAIN_WORDS = re.compile(r"[A-Z]?[a-z]{0,15}\d{0,2}([_./ ][a-z]{0,15}\d{0,2})*")
 """A word, a column's name or a path, as in `key="val_loss"`."""
-_PLACEHOLDER = re.compile(r"""<[^<>]*>|\[\w*\]|\{[^{}]*\}|\$\{?\w+\}?|%\w|\W*|["']?( ?\+ .*|\+.*\+["']?)""")
+_PLACEHOLDER = re.compile(r"""<[^<>]*>|\[\w*\]|\{[^{}]*\}|\$\{?\w+\}?|%\w|\W*|["']?( ?\+ .*|\+.*\+["']?|, .*)""")
 """A tokeniser's special token, or text that stands for a value from elsewhere, such as `" + password + "`."""
 _FIELD = re.compile(
     r"""(?:(?<![^\s;,"'])|(?<=\\n))
@@ -62,11 +62,15 @@ _ADDRESS_FIELD = re.compile(
 """A field that shows a text to be a connection string. In code, a comma would follow it."""
 _EXPRESSION = re.compile(r"""[()\[\]`]|^["']|,$""")
 """What shows a value to be code, unless its line has an address."""
+_SETTING_FIELD = re.compile(r"(?!.*(api|access|auth|client))[\w.]*(token|secret)", re.IGNORECASE)
+"""A name that an ordinary option may have, as in `class_token=learned`."""
 _QUERY_PARAMETER = re.compile(r"""[?&](?P<name>[\w-]+)=(?P<value>[^\s&#"'\\]+)""")
 _LOGIN = re.compile(r"""(?:jdbc:oracle:\w+:\w+/|\b\w{1,64}:(?=\S{1,128}@(?:tcp|unix)\())(?P<value>[^\s"']+)@""")
 """The start of Oracle's and of Go's MySQL addresses, which are not URLs."""
-_TEMPLATE = re.compile(r"\{+([A-Za-z_.]*|\d)(![rs])?([\[(}].*)?|%(\(\w+\))?[rs]|\$[{(].*|:[a-z_]+|<[^<>]*>")
+_TEMPLATE = re.compile(r"\{+([A-Za-z_.]*|\d)(![rs])?([\[(:}].*)?|%(\(\w+\))?[rs]|\$[{(].*|:[a-z_]+|<[^<>]*>")
 """A place for a value from elsewhere, in a format string, a shell script or an SQL query."""
+_BRACED_PASSWORD = re.compile(r"\{(?!(db)?(password|passwd|secret)\})[a-z]{6,}\}", re.IGNORECASE)
+"""ODBC's quotes around a word, unless that is the name of a variable for a password."""
 
 
 def is_credential(name: str, value: str) -> bool:
@@ -108,22 +112,34 @@ def _is_secret_value(name: str, value: str) -> bool:
     return bool(_ALWAYS_SECRET.search(name)) or not _PLAIN_WORDS.fullmatch(value)
 
 
-def find_passwords(text: str) -> list[tuple[int, int]]:
-    """Return the spans of the passwords, keys and signatures in the connection strings and URL queries of a text."""
+def find_passwords(text: str, *, is_formatted: bool = False) -> list[tuple[int, int]]:
+    """Return the spans of the passwords, keys and signatures in the connection strings and URL queries of a text.
+
+    `is_formatted` tells that the text is an f-string, whose braces hold code.
+    """
     matches: list[re.Match[str]] = []
     if "=" in text:
         matches += filter(_is_secret_field, _FIELD.finditer(text))
         matches += filter(_is_secret_parameter, _QUERY_PARAMETER.finditer(text))
     if "@" in text:
         matches += _LOGIN.finditer(text)
-    return sorted(match.span("value") for match in matches if not _TEMPLATE.fullmatch(_unquote(match["value"])))
+    return sorted(match.span("value") for match in matches if not _is_template(match, is_formatted))
+
+
+def _is_template(match: re.Match[str], is_formatted: bool) -> bool:
+    value = _unquote(match["value"])
+    if is_formatted and value.startswith("{"):
+        return True
+    is_odbc = ";" in match.string[max(0, match.start() - 2) : match.end() + 1]
+    return bool(_TEMPLATE.fullmatch(value)) and not (is_odbc and _BRACED_PASSWORD.fullmatch(value))
 
 
 def _is_secret_field(match: re.Match[str]) -> bool:
     before = match.string[max(0, match.start() - 200) : match.start()].rpartition("\n")[2]
     after = match.string[match.end() : match.end() + 200].partition("\n")[0]
     may_be_code = match["equals"] != "=" or _EXPRESSION.search(match["value"])  # such as an example in a docstring
-    if may_be_code and not _ADDRESS_FIELD.search(f"{before} {after} "):
+    may_be_setting = _SETTING_FIELD.fullmatch(match["name"]) and _PLAIN_WORDS.fullmatch(match["value"])
+    if (may_be_code or may_be_setting) and not _ADDRESS_FIELD.search(f"{before} {after} "):
         return False
     return _is_secret_value(match["name"], _unquote(match["value"]).strip("{}"))
 
@@ -137,11 +153,11 @@ def _unquote(value: str) -> str:
     return value.strip("\\\"' ")
 
 
-def mask_passwords(text: str) -> str:
+def mask_passwords(text: str, *, is_formatted: bool = False) -> str:
     """Replace what `find_passwords` finds."""
     parts = []
     position = 0
-    for start, end in find_passwords(text):
+    for start, end in find_passwords(text, is_formatted=is_formatted):
         if start >= position:  # a query may be part of another field
             parts += [text[position:start], MASK]
         position = max(position, end)

@@ -32,6 +32,7 @@ _NAMED_LITERALS = [
 _LOGIN_NAME = re.compile(r"login|\w*auth|creds", re.IGNORECASE)
 _TEXT = re.compile(rf"{_STRING}|#[^\n]*|://[^\s\"']+", re.DOTALL)
 """A literal, a comment or a URL in a message. Elsewhere in Python, `password=x` is an argument."""
+_F_STRING = re.compile("r?f", re.IGNORECASE)
 _CURL_PASSWORD = re.compile(r"""(\bcurl\b.{0,200}? (?:-u|--user)[ =]["']?[^\s:"']+:)[^\s"'{$\\][^\s"'\\]*""")
 _SHELL_WORDS = re.compile(
     r"(?<![\w-])(?P<name>--[\w-]+(?=[ =])|[A-Z][A-Z0-9_]*(?==))[ =]"
@@ -78,7 +79,7 @@ def mask_literals(text: str, *, has_commands: bool = False) -> str:
     if has_commands:
         return mask_passwords(_SHELL_WORDS.sub(_mask_word, text))
     text = _SHELL_WORDS.sub(_mask_option, text)
-    return _TEXT.sub(lambda match: mask_passwords(match[0]), text)
+    return _TEXT.sub(lambda match: mask_passwords(match[0], is_formatted=bool(_F_STRING.match(match[0]))), text)
 
 
 def _mask_literal(match: re.Match[str]) -> str:

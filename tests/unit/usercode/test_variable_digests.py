@@ -19,6 +19,8 @@ from testbed.usercode.inputs.variables import ALL, hash_variables, name_variable
             (name, ("1", "2"), False)
             for name in ("SLURM_JOB_ID", "SLURM_ARRAY_JOB_ID", "PBS_JOBID", "PATH", "HOSTNAME")
         ],
+        ("OPTIONS", ("depth=2 class_token=learned", "depth=2 class_token=random"), True),
+        ("DATABASE", ("SERVER=db;PWD={madeupword}", "SERVER=db;PWD={anotherword}"), False),
         *[
             (name, ("1", "2"), True)
             for name in ("SLURM_ARRAY_TASK_ID", "LSB_JOBINDEX", "TEMP", "TESTBED_LR", "DATA_PATH")

@@ -92,6 +92,10 @@ def test_credential_is_masked_and_the_code_stays_valid(source):
         '"""Pass --token to log in, or see https://example.invalid/@me."""',
         'parser.add_argument("--token", "-t", help="an access token")',
         "connect(host=host, password=password)",
+        'f"host={host} password={db1.pw2}"; f"SERVER=db;PWD={entered}"; "SERVER=db;PWD={password}".format(**login)',
+        'print(f"secret={s1} token={ids[0]}", "secret={:.3f}".format(secret))',
+        'print("secret=", secret, "token=", token)',
+        "# secret=sum of the shares",
         'f"host={host} password={password} user={config["user"]}"',
         'f"SERVER={server};PWD={{{password}}}"',
         '"host=%s password=%s" % login',
@@ -113,6 +117,10 @@ def test_rest_of_a_connection_string_stays_readable(tmp_path):
     template = 'A = "host=db password={0} port=1"\nB = "UID=ana;PWD={0};APP=x"\nAUTH = ("ana", "{0}")\n'
     (tmp_path / "data.py").write_text(template.format(KEY))
     assert read_masked_source(tmp_path / "data.py").decode() == template.format("<hidden>")
+
+
+def test_braces_of_odbc_are_no_template():
+    assert mask_literals('connect("SERVER=db;PWD={madeupword};APP=x")') == 'connect("SERVER=db;PWD=<hidden>;APP=x")'
 
 
 def test_password_is_masked_wherever_the_code_prints_it(tmp_path):
