@@ -9,9 +9,7 @@ from typing import Any
 from weakref import WeakValueDictionary
 
 from testbed.paths import ALGORITHMS
-
-_LIBRARY_DIRS = (Path(__file__).parents[1], Path(asyncio.__file__).parents[1])
-"""Directories of this package and the standard library."""
+from testbed.usercode.tracebacks import is_user_file
 
 
 class TaskHandle[T]:
@@ -99,8 +97,7 @@ class TaskSet:
 def format_task_error(error: BaseException) -> str:
     """Format an exception on one line, with its source location. Frames in algorithm code take precedence."""
     frames = traceback.extract_tb(error.__traceback__)
-    files = [frame.filename for frame in frames]
-    files = [file for file in files if not any(Path(file).is_relative_to(root) for root in _LIBRARY_DIRS)]
+    files = [frame.filename for frame in frames if is_user_file(frame.filename)]
     custom = [file for file in files if not Path(file).is_relative_to(ALGORITHMS)]  # may extend a built-in
     user_file = next(iter(custom or files), "")
     location = next((frame for frame in reversed(frames) if frame.filename == user_file), frames[-1])

@@ -26,6 +26,7 @@ from testbed.network.controller import ERRORS_FILE, Controller
 from testbed.spec.serialisation import deserialise
 from testbed.system.atomic_write import write_atomically
 from testbed.usercode.inputs.variables import start_variable_log
+from testbed.usercode.search import is_library_path
 
 READY = "ready"
 MAX_ERRORS = 5
@@ -99,8 +100,7 @@ class _Reporter(logging.Handler):
         text = " ".join(f"{type(error).__name__}: {error}".split())[:500]
         for frame in reversed(traceback.extract_tb(error.__traceback__)):
             path = Path(frame.filename)
-            is_library = "site-packages" in path.parts or path.is_relative_to(Path(__file__).parent)
-            if not is_library and any(path.is_relative_to(folder) for folder in self._folders):
+            if not is_library_path(path) and any(path.is_relative_to(folder) for folder in self._folders):
                 return f"{path.name}:{frame.lineno}: {text}"
         return text
 
