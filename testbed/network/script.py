@@ -64,8 +64,8 @@ class ScriptFindings:
     """Ends of the links of hosts to which the network's `bandwidth` does not apply."""
     loop_links: frozenset[tuple[str, str]] = frozenset()
     """Ends of the links that are in a loop, or between loops."""
-    untimed_changes: tuple[str, ...] = ()
-    """The error message for each link that the script changes at an unknown time, unless there are `events`."""
+    refused_changes: tuple[str, ...] = ()
+    """The error message for each later change of a link that cannot be applied, unless there are `events`."""
 
 
 @dataclass(frozen=True)

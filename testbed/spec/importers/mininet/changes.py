@@ -6,7 +6,6 @@ from collections.abc import Collection, Iterator
 from testbed.network import dynamics
 from testbed.network.model import Channel, Link
 from testbed.spec.importers.mininet.history import History, Moment
-from testbed.spec.importers.mininet.notes import Notes
 from testbed.spec.network.events import Event, TimedEvent, Trace
 from testbed.spec.parsing.units import DURATION, RATE, format_quantity
 
@@ -39,9 +38,8 @@ def _select_quantities(values: dict[str, float]) -> Iterator[str]:
             yield CUT if name == "loss" and values[name] == 1 else name
 
 
-def select_changes(history: History[Link], notes: Notes) -> History[Link]:
-    """Return the states that differ from the previous one in `QUANTITIES`, and note a change of a queue's kind."""
-    initial = history[0].value
+def select_changes(history: History[Link]) -> History[Link]:
+    """Return the states that differ from the previous one in `QUANTITIES`."""
     selected = history[:1]
     for state in history[1:]:
         previous = selected[-1].value
@@ -49,9 +47,6 @@ def select_changes(history: History[Link], notes: Notes) -> History[Link]:
         pairs = ((previous.forward, link.forward), (previous.backward, link.backward))
         if any(_find_differences(old, new) for old, new in pairs):
             selected.append(state)
-        if any(old.qdisc != new.qdisc or old.ecn != new.ecn for old, new in pairs):
-            text = "kept the first queueing discipline of links that change it later"
-            notes.add(text, f"{initial.a} to {initial.b}", "run one experiment for each")
     return selected
 
 

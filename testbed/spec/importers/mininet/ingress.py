@@ -116,4 +116,5 @@ def _join(first: Egress, second: Egress) -> Egress:
         loss=round(1 - (1 - first.channel.loss) * (1 - second.channel.loss), 12),
         jitter=math.hypot(first.channel.jitter, second.channel.jitter),
     )
-    return replace(slower, channel=channel, has_delay=first.has_delay or second.has_delay)
+    has_delay = first.has_delay or second.has_delay
+    return replace(slower, channel=channel, has_delay=has_delay, unsupported=first.unsupported or second.unsupported)

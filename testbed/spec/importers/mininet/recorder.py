@@ -13,7 +13,6 @@ import re
 import shlex
 import signal
 import sys
-import sysconfig
 import threading
 import traceback
 from collections import defaultdict
@@ -28,6 +27,7 @@ from testbed.spec.importers.mininet.effects import do_nothing, replace_everywher
 from testbed.spec.importers.mininet.shell import Command, split_commands
 from testbed.spec.importers.mininet.timeline import Timeline
 from testbed.system.mininet_import import import_mininet
+from testbed.usercode.search import is_library_path
 
 import_mininet()
 
@@ -46,7 +46,6 @@ IDLE_TIMEOUT = 10
 """Seconds without a command after which a script that has started its network counts as waiting forever."""
 PING_TIME = 1e-3
 """Seconds that a ping takes, which separate the changes to a link before and after it."""
-_LIBRARIES = tuple({sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib")})
 _COMMAND_WRAPPERS = (
     "cmd cmdPrint sendCmd pexec tc ifconfig dpctl vsctl quietRun errFail run checkRun sh configLinkStatus setARP"
 )
@@ -92,7 +91,7 @@ def add_containernet() -> None:
 
 def is_user_file(file: str) -> bool:
     """Return whether a file belongs to neither the testbed nor a library."""
-    return not file.startswith(("<", TESTBED, MININET, *_LIBRARIES))
+    return not (file.startswith(("<", MININET)) or is_library_path(file))
 
 
 def has_custom_shaping(interface: Any) -> bool:

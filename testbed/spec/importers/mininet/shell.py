@@ -20,7 +20,10 @@ _HOUSEKEEPING = re.compile(
     r"arp|cat|cd|chmod|clear|cp|echo|export|grep|ifconfig|ip|kill|killall|ls|mkdir|mn|modprobe|ping|pkill|rm|route"
     r"|sleep|sysctl|tcpdump|touch|true|wait|which|xterm"
 )
-_INSTANT = re.compile(r"date|hostname|id|netstat|printf|ps|pwd|ss|test|ulimit|uname|whoami")
+_INSTANT = re.compile(
+    r"awk|chown|cut|date|head|hostname|id|ln|mv|netstat|pgrep|pidof|printf|ps|pwd|sed|sort|ss|tail|tee|test|tr|ulimit"
+    r"|uname|uniq|wc|whoami"
+)
 _ENDLESS = ("tcpdump", "wait", "xterm")
 _SECONDS = {"": 1, "s": 1, "m": 60, "h": 3600, "d": 86_400}
 _SETS_STATUS = re.compile(r"(ifconfig|ip l\w* set( dev)?) (?P<device>\S+) (?P<status>up|down)")

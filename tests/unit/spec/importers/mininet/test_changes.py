@@ -68,6 +68,7 @@ def test_change_equals_the_event_that_a_user_would_write(tmp_path):
         pytest.param("h1.sendCmd('train'); h1.cmd('sleep 9 &'); time.sleep(2); slow()", 2, marks=exhaustive),
         pytest.param("h1.popen('train'); h1.cmd('ping -c 5 -i 0.5 server'); slow()", 2, marks=exhaustive),
         pytest.param("p = h1.popen('train'); time.sleep(6); p.kill(); p.wait(); slow()", 6, marks=exhaustive),
+        ("h1.popen('train'); time.sleep(4); h1.cmd('cat log | tail -n 1 | cut -c 1-9'); slow()", 4),
         ("time.sleep(1); threading.Timer(30, slow).start(); time.sleep(2); h1.cmd('train')", 28),
         pytest.param(
             "def later(): time.sleep(12); slow()\nthreading.Thread(target=later).start()", 12, marks=exhaustive
@@ -169,3 +170,27 @@ def test_events_replace_only_the_changes_that_they_describe(tmp_path, event, sta
     topology = load(tmp_path, "time.sleep(10); slow(); time.sleep(300)", events=events)
     assert list_states(topology) == states
     assert not list_warnings(topology)
+
+
+def test_later_change_of_a_queue_gets_a_warning(tmp_path):
+    source = "time.sleep(10); link.intf1.config(bw=100, delay='5ms', max_queue_size=20); CLI(net)"
+    (warning,) = list_warnings(load(tmp_path, source))
+    assert warning.startswith("kept the first queue") and "s1 to s2" in warning
+
+
+def test_later_unsupported_command_is_refused_until_there_are_events(tmp_path):
+    source = "time.sleep(10); s1.cmd('tc qdisc replace dev s1-eth1 root cake bandwidth 2mbit'); CLI(net)"
+    with pytest.raises(ValidationError, match=r'tc command on line 12 .* "events"'):
+        load(tmp_path, source)
+    topology = load(tmp_path, source, events=[{"at": "10 s", "between": ["s1", "s2"], "bandwidth": "2 Mbit/s"}])
+    assert list_states(topology) == [(10, 2e6, 2e6)]
+    assert not list_warnings(topology)
+    assert not load(tmp_path, source, events=[]).events
+
+
+def test_library_outside_an_environment_is_not_the_scripts_code(tmp_path):
+    (tmp_path / "helper-1.dist-info").mkdir()
+    (tmp_path / "helper-1.dist-info" / "RECORD").write_text("helper.py,,\n")
+    (tmp_path / "helper.py").write_text("import os\ndef prepare(): os.system('compile')")
+    source = "import helper; h1.popen('train'); helper.prepare(); time.sleep(3); slow(); CLI(net)"
+    assert list_states(load(tmp_path, source)) == [(3, 2e6, 2e6)]
