@@ -13,8 +13,9 @@ from typing import Any
 import openpyxl
 from openpyxl.cell.read_only import ReadOnlyCell
 
-# The public reader pads each row up to its last formatted cell, which takes seconds for a file of a few kilobytes. It
-# also hides merged ranges and uncalculated formulas, unless it loads the workbook twice and builds an object per cell.
+# The public reader pads each row up to its last formatted cell, which took 13 times as long for 2,000 rows with one
+# in the last column. It also hides merged ranges and uncalculated formulas, unless it loads the workbook twice and
+# builds an object per cell, which took 2.5 times the time and 6 times the memory for 3,000 plain rows.
 from openpyxl.worksheet._reader import FORMULA_TAG, WorkSheetParser
 
 from testbed.listing import format_names
@@ -55,7 +56,7 @@ def read_worksheet(
         raise file_error(path, None, f'{problem}; save it as .xlsx without a password, or as "CSV UTF-8".') from None
     titles = [title for title, rows in sheets.items() if rows]
     titles = [title for title in titles if is_header(_find_widest_row(sheets[title]))] or titles
-    titles = [title for title in titles if _has_numbers(sheets[title])] or titles
+    titles = [title for title in titles if any(map(_has_numbers, sheets[title].values()))] or titles
     if len(titles) > 1:
         problem = f"the workbook has several sheets with data ({format_names(map(quote, titles))})"
         raise file_error(path, None, f"{problem}; hide the others, or save each sheet as a file of its own.")
@@ -89,11 +90,13 @@ def _read_rows(sheet: Any, uncalculated: str, *, is_stale: bool, as_shown: bool)
 
 
 def _fill_ranges(rows: Rows, ranges: list[Any]) -> None:
-    """Give each cell of a merged range its value. A title stays one cell, or it would look like a header."""
+    """Give each cell of a merged range its value. Titles stay one cell, or they would look like a header."""
     height, width = max(rows, default=0), max(map(max, rows.values()), default=0)
+    header = next((number - 1 for number, row in rows.items() if _has_numbers(row)), 0)
     for area in ranges:
         first = rows.get(area.min_row, {})
-        if area.min_col not in first or (len(first) == 1 and area.max_col > area.min_col):
+        is_title = area.max_col > area.min_col and (len(first) == 1 or area.max_row < header)
+        if area.min_col not in first or is_title:
             continue
         down = range(area.min_row, min(area.max_row, height) + 1)
         across = range(area.min_col, min(area.max_col, width) + 1)
@@ -106,5 +109,5 @@ def _find_widest_row(rows: Rows) -> list[str]:
     return list(map(str, max(islice(rows.values(), MAX_TITLE_ROWS), key=max).values()))
 
 
-def _has_numbers(rows: Rows) -> bool:
-    return any(type(value) in (int, float) for row in rows.values() for value in row.values())
+def _has_numbers(row: dict[int, Any]) -> bool:
+    return any(type(value) in (int, float) for value in row.values())

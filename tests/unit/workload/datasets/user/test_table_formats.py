@@ -44,6 +44,15 @@ def test_merged_range_has_its_value_in_each_cell_but_a_title_is_no_header(tmp_pa
     assert inputs[["ward=east", "ward=west"]].sum().tolist() == [30, 10]
 
 
+def test_merged_headings_of_groups_of_columns_are_no_header(tmp_path):
+    with pd.ExcelWriter(tmp_path / "a.xlsx", engine="openpyxl") as writer:
+        FRAME.assign(b=1.5, c=2.5)[["a", "b", "c", "y"]].to_excel(writer, startrow=1, index=False)
+        for area, title in (("A1:B1", "Vitals"), ("C1:D1", "Y")):
+            writer.book.active[area[:2]] = title
+            writer.book.active.merge_cells(area)
+    assert read(tmp_path)[1].feature_names == ("a", "b", "c")
+
+
 def test_sheet_with_the_label_column_is_the_data(tmp_path):
     with pd.ExcelWriter(tmp_path / "a.xlsx") as writer:
         pd.DataFrame({"column": ["a", "y"], "maximum": [3, 1]}).to_excel(writer, sheet_name="codes", index=False)
