@@ -17,7 +17,9 @@ from testbed.workload.datasets.user.tables.sheet import NO_NAME, Sheet, list_chu
 SAMPLE_SIZE = 200
 """Number of cells that show whether a column holds text, and how it writes dates."""
 _DATE = re.compile(
-    r"\d{4}[-/.]\d\d?\b|\d{4}-\d\d-\d\dT|(\d\d?[-/.]){2}\d\d|(\d\d?[- ])?[A-Za-z]{3,9}[- ](\d\d?,? )?\d\d"
+    r"\d{4}[-/.]\d\d?\b|\d{4}-\d\d-\d\dT|\d{8}[ T]\d\d|\d{4}-?Q[1-4]"  # the year first
+    r"|(\d\d?[-/.]){2}\d\d|\d\d?/\d{4}$|\d\d[A-Za-z]{3}\d{4}"
+    r"|([A-Za-z]+day,? |[A-Za-z]{3},? )?(\d\d?[- ])?[A-Za-z]{3,9}[- ](\d\d?,? )?\d\d"  # perhaps after the weekday
 )
 _WORD = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[^\W\d_A-Z]+|\d+")
 """A word of a heading such as `userID`. On a wide table, `split_words` would add a third to the time of reading."""
@@ -106,15 +108,27 @@ def _parse_dates(cells: Any) -> Array:
 
 
 def read_unparsed(sheets: list[Sheet], names: list[str]) -> dict[str, tuple[Array, Any]]:
-    """Return the `values` and `cells` of some columns. One with any invalid cell is text."""
+    """Return the `values` and `cells` of some columns. One with any invalid cell is text.
+
+    So is one with long identifiers that differ only in digits that a float cannot hold.
+    """
     head = {name: sheets[0].columns[name][:SAMPLE_SIZE] for name in names if name in sheets[0].columns}
-    _, texts = _read_numbers([replace(sheets[0], columns=head, lines=sheets[0].lines[:SAMPLE_SIZE])], names)
-    numbers, others = _read_numbers(sheets, [name for name in names if name not in texts])
+    numbers, texts = _read_numbers([replace(sheets[0], columns=head, lines=sheets[0].lines[:SAMPLE_SIZE])], names)
+    if len(sheets) > 1 or len(sheets[0]) > SAMPLE_SIZE:
+        numbers, others = _read_numbers(sheets, [name for name in names if name not in texts])
+        texts |= others
     columns = {name: (values, None) for name, values in numbers.items()}
-    for name in texts | others:
+    for name in texts | {name for name, values in numbers.items() if has_long_numbers(values)}:
         parts = (sheet.columns.get(name, pa.nulls(len(sheet))).cast(pa.string()) for sheet in sheets)
-        columns[name] = _encode_text(pa.concat_arrays([chunk for part in parts for chunk in list_chunks(part)]))
+        codes, cells = _encode_text(pa.concat_arrays([chunk for part in parts for chunk in list_chunks(part)]))
+        if name in texts or len(pd.unique(codes)) > len(pd.unique(numbers[name])):
+            columns[name] = codes, cells
     return columns
+
+
+def has_long_numbers(values: Array) -> Array:
+    """Return whether the first values of a column, or of each row of a matrix, are too long for double precision."""
+    return np.asarray((np.abs(values[..., :SAMPLE_SIZE]) > 2**53).any(axis=-1))
 
 
 def _read_numbers(sheets: list[Sheet], names: list[str]) -> tuple[dict[str, Array], set[str]]:

@@ -22,7 +22,7 @@ _PERSON = re.compile(
 )
 _IDENTIFIER = re.compile(f"(.* )?id|id .*|(p|pt|s|u|uu)id|(device|engine|machine|session|unit){_SUFFIX}")
 _STEP = re.compile("(.* )?(cycle|day|hour|month|period|step|time|timepoint|timestep|visit|wave|week|year)s?|time .*|t")
-_TIMESTAMP = re.compile("date( ?time)?|time ?stamp")
+_TIMESTAMP = re.compile("date( ?time)?|(.* )?time ?stamp( .*)?")
 _TIME_OF_DAY = re.compile(r"\d\d?:\d\d")
 
 
@@ -47,6 +47,11 @@ def select_outer(columns: list[Column]) -> list[Column]:
 def is_person(column: Column) -> bool:
     """Return whether a heading names a person or an animal."""
     return bool(_PERSON.fullmatch(column.words))
+
+
+def is_named_unit(column: Column) -> bool:
+    """Return whether a heading names a person or an identifier."""
+    return is_person(column) or bool(_IDENTIFIER.fullmatch(column.words))
 
 
 def measure_coverage(units: Array, times: Array) -> float:
@@ -95,7 +100,7 @@ class TableForm:
         for column in self.columns:
             stem = column.omit_counter()
             key = stem or column
-            if (stem or is_person(key) or _IDENTIFIER.fullmatch(key.words)) and self._is_key(key):
+            if (stem or is_named_unit(key)) and self._is_key(key):
                 units = number_units(key)
                 if _is_spread(units) or (is_person(key) and not stem and units.max() >= 2):
                     found.append(key)

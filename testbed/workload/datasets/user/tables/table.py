@@ -11,7 +11,7 @@ import pyarrow as pa
 from testbed.spec.table_reference import TableReference
 from testbed.workload.datasets.base import Array, DataCaveat, DatasetError, Metadata
 from testbed.workload.datasets.user.split import Split
-from testbed.workload.datasets.user.tables.all_columns import Column, read_unparsed
+from testbed.workload.datasets.user.tables.all_columns import Column, has_long_numbers, read_unparsed
 from testbed.workload.datasets.user.tables.idle_sites import omit_idle_sites
 from testbed.workload.datasets.user.tables.sheet import Sheet, fold_category
 from testbed.workload.datasets.user.tables.split_rule import TableForm
@@ -153,15 +153,16 @@ def _take_columns(
     table: TableReference, sheets: list[Sheet], headings: list[list[str]], columns: Columns, rows: Array
 ) -> list[Column]:
     """Return some rows of all columns other than the labels and the `group`, and free the text of the features."""
+    parsed = zip(columns.numeric, columns.numbers, has_long_numbers(columns.numbers), strict=True)
+    found = {name: (values, None) for name, values, is_long in parsed if not is_long}
     spellings: dict[str, str] = {}
     for sheet, own in zip(sheets, headings, strict=True):
         for name, heading in zip(sheet.columns, own, strict=True):
             spellings.setdefault(name, heading)
-        for name in columns.numeric:
+        for name in found:
             del sheet.columns[name]
     omitted = {*table.labels, table.group} - {table.unit_column, table.time_column}
     names = [name for name in spellings if name not in omitted]
-    found = {name: (values, None) for name, values in zip(columns.numeric, columns.numbers, strict=True)}
     found |= read_unparsed(sheets, [name for name in names if name not in found])
     selection = slice(None) if rows.all() else rows
     return [Column(name, spellings[name], found[name][0][selection], found[name][1]) for name in names]

@@ -19,11 +19,12 @@ from testbed.workload.datasets.user.likeness import (
     hash_rows,
     is_arranged,
 )
-from testbed.workload.datasets.user.split import Split, Splitter, join_units
+from testbed.workload.datasets.user.split import Split, Splitter, join_units, pick_partners
 from testbed.workload.datasets.user.tables.all_columns import Column
 from testbed.workload.datasets.user.tables.split_rule import (
     TableForm,
     determines,
+    is_named_unit,
     is_person,
     measure_coverage,
     number_units,
@@ -47,9 +48,10 @@ class TableSplitter:
         self._time: Column | bool = False
         """The time by which the end is held out, or whether the order of the rows stands for one."""
         self._dates: Array | None = None
+        self._is_smooth = False
 
     def split(self) -> Split:
-        """Choose the test rows.
+        """Choose the test rows, which `check_features` must then accept.
 
         Raises:
             DatasetError: If the user must choose.
@@ -112,8 +114,7 @@ class TableSplitter:
             self._time = True
             return self._splitter.split_end("because consecutive rows overlap, as in a series", copies)
         is_sorted = is_arranged(values, self._targets if self._targets.dtype.kind == "f" else None, form.sites)
-        if len(numeric) and not is_sorted and are_smooth(read, form.sites, len(numeric)):
-            raise self._ask("consecutive rows are alike, as in a series", time=True)
+        self._is_smooth = bool(len(numeric)) and not is_sorted and are_smooth(read, form.sites, len(numeric))
         return self._splitter.split_rows(copies)
 
     def _split_units(self, column: Column) -> Split:
@@ -157,7 +158,7 @@ class TableSplitter:
         return split
 
     def check_features(self, split: Split, features: Features, is_kept: Array) -> None:
-        """Ask for `split_by` if the features show that the rule has separated related rows.
+        """Ask for `split_by` if the data shows that the rule has separated related rows.
 
         Args:
             split: The result of `split`.
@@ -166,7 +167,7 @@ class TableSplitter:
         """
         used = set(features.columns)
         unused = [column for column in self._form.columns if column.name not in used]
-        if self._table.split_by != "" or not unused or (self._unit and is_person(self._unit)):
+        if self._table.split_by != "" or not (unused or self._is_smooth):
             return
         form, values = self._form, features.values
         is_test, sites, targets = split.is_test[is_kept], form.sites[is_kept], self._targets[is_kept]
@@ -176,12 +177,14 @@ class TableSplitter:
 
         likeness = Likeness(values, features.widths, sites, targets, has_classes=targets.dtype.kind != "f")
         for column in select_outer(unused):
-            if not column.is_discrete or not is_shared((units := number_units(column))[is_kept]):
+            if not (column.is_discrete or is_named_unit(column)):
                 continue
-            # A unit that is observed throughout a series, such as a country, is rightly tested on its future.
-            is_panel = self._dates is not None and measure_coverage(units, self._dates) > 0.1
-            if not is_panel and likeness.has_similar_rows(units[is_kept]):
-                raise self._ask(f'rows with the same "{column.name}" are alike', column, self._unit, time=self._time)
+            units = number_units(column)
+            if is_shared(units[is_kept]) and not self._may_share(units) and likeness.has_similar_rows(units[is_kept]):
+                time = self._time or self._is_smooth
+                raise self._ask(f'rows with the same "{column.name}" are alike', column, self._unit, time=time)
+        if self._is_smooth:  # a patient's adjacent rows are smooth too, so the question that names the column is first
+            raise self._ask("consecutive rows are alike, as in a series", time=True)
         if split.is_structured:
             return
         if are_windows(lambda rows: (_fill_gaps(values[rows]), targets[rows]), sites, values.shape[1]):
@@ -194,6 +197,18 @@ class TableSplitter:
             problem = f"{self._table.path}: rows have copies that differ only in columns that are no features"
             choice = "split_by: false  # to test on single rows, although their copies are trained on"
             raise DatasetError(f"{problem}; remove the copies or those columns, or add to workload.data:\n  {choice}")
+
+    def _may_share(self, units: Array) -> bool:
+        """Return whether both sets may have rows of the same units, however alike these are."""
+        if self._unit:  # new people may come from a known school
+            return is_person(self._unit) and determines(number_units(self._unit), units)
+        if self._dates is None or measure_coverage(units, self._dates) <= 0.1:
+            return False
+        # A unit that is observed throughout a series, such as a country, is rightly tested on its future, unless its
+        # label hardly ever changes. A model could then recall the label instead of predicting it.
+        labels = pd.factorize(self._targets)[0]
+        chance = 1 - np.square(np.bincount(labels) / len(labels)).sum()
+        return bool((pick_partners(units, labels) != labels).mean() > MAX_SHARED * chance)
 
     def _ask(self, problem: str, *units: Column | None, time: Column | bool = False) -> DatasetError:
         """Return a question that lists the lines to choose from."""

@@ -83,7 +83,26 @@ def test_recordings_and_tracked_animals_are_units(tmp_path):
     assert is_whole(list_test_rows(tmp_path, draw(pig=ROWS // 10, week=ROWS % 10)), 10)
 
 
-@pytest.mark.parametrize("form", ["%Y-%m-%d", "%d/%m/%Y", "%m/%d/%y", "%d.%m.%y %H:%M", "%b %d, %Y", "%Y-%m-%dT%H:%MZ"])
+@pytest.mark.parametrize("options", [{}, {"drop": "patient"}, {"split_by": "patient"}])
+def test_identifiers_keep_the_digits_that_a_float_would_lose(tmp_path, options):
+    expected = list_test_rows(tmp_path, draw(patient=100 + ROWS // 5), **options)
+    assert list_test_rows(tmp_path, draw(patient=10**18 + ROWS // 5), **options) == expected
+
+
+def test_unit_may_be_tested_on_its_future_or_on_new_people_in_it(tmp_path):
+    countries = draw_visits("land").sort_index().assign(date=DAYS[ROWS % 5 * 2 + ROWS // 150])
+    assert list_test_rows(tmp_path, countries, drop=["land", "date"]) == set(ROWS[4::5])
+    schools = draw_visits("school").sort_index().assign(student=ROWS // 5 * 2 + ROWS % 2)
+    assert '"student"' in read(tmp_path, schools, drop=["school", "student"])[1].split_rule
+
+
+@pytest.mark.parametrize(
+    "form",
+    [
+        "%Y-%m-%d", "%d/%m/%Y", "%m/%d/%y", "%d.%m.%y %H:%M", "%b %d, %Y", "%Y-%m-%dT%H:%MZ", "%Y%m%d %H:%M", "%d%b%Y",
+        "%a, %d %b %Y",
+    ],
+)  # fmt: skip
 @pytest.mark.parametrize("order", ["ascending", "descending", "shuffled"])
 def test_latest_dates_of_each_site_are_held_out(tmp_path, form, order):
     rows = {"ascending": ROWS, "descending": ROWS[::-1], "shuffled": np.random.default_rng(0).permutation(SIZE)}[order]
@@ -97,6 +116,8 @@ def test_latest_dates_of_each_site_are_held_out(tmp_path, form, order):
     [
         {"Year": DAYS.year, "Month": DAYS.month, "Day": DAYS.day}, {"timestamp": 1.7e9 + 60.5 * ROWS},
         {"step": ROWS / 2}, {"clock": [f"{8 + row // 60}:{row % 60:02}" for row in ROWS]}, {"e": draw()["a"].shift()},
+        {"timestamp_ns": 17 * 10**17 + 10**9 * ROWS}, {"when": pd.period_range("1950", periods=SIZE, freq="Q")},
+        {"when": pd.period_range("1950", periods=SIZE, freq="M").strftime("%m/%Y")},
     ],
 )  # fmt: skip
 def test_end_of_other_series_is_held_out(tmp_path, columns):
@@ -128,9 +149,15 @@ def test_class_that_first_occurs_at_the_end_does_not_move_the_other_rows(tmp_pat
         (draw(patient=np.maximum(ROWS - 295, 0)), {}, ["patient", False]),
         (draw_visits("mrn, old"), {"drop": ["mrn, old"]}, ["mrn, old", False]),
         (draw_visits("mrn").assign(date=DAYS), {"drop": ["mrn", "date"]}, ["mrn", {"time": "date"}, False]),
+        (draw_visits("mrn").assign(user=ROWS % 5), {"drop": ["mrn", "user"]}, ["mrn", "user", False]),
+        (draw_visits("patient").sort_index().assign(patient=ROWS // 5 + 0.5).sample(frac=1, random_state=0),
+         {"drop": "patient"}, ["patient", False]),
+        (draw_visits("mrn").sort_index().assign(y=ROWS // 5 % 2), {"drop": "mrn"}, ["mrn", {"time": True}, False]),
+        (draw_visits("mrn").sort_index().assign(date=DAYS[ROWS % 5 * 2 + ROWS // 150], y=ROWS // 5 % 2),
+         {"drop": ["mrn", "date"]}, ["mrn", {"time": "date"}, False]),
         (pd.concat([draw(source=1), draw(source=2)]), {"drop": "source"}, [False]),
     ],
-)
+)  # fmt: skip
 def test_question_lists_the_lines_to_choose_from(tmp_path, frame, options, choices):
     assert list_choices(tmp_path, frame, **options) == choices
 
