@@ -20,11 +20,11 @@ from annotated_types import Ge, Gt
 from torch import nn
 from torch.nn.functional import cosine_similarity
 
-from testbed.api import PLAIN_SGD, Algorithm, Node, Traits, send_model, weighted_mean
+from testbed.api import PLAIN_SGD, Algorithm, Node, RoundOptions, Rounds, Traits, recv_latest, weighted_mean
 
 
 @dataclass(frozen=True)
-class Hyper:
+class Hyper(RoundOptions):
     """Hyperparameters of MOON."""
 
     local_steps: Annotated[int, Ge(1)] = 10
@@ -41,21 +41,23 @@ class Moon(Algorithm[Hyper]):
     Hyper = Hyper
     roles = ("server",)
     uses_torch = True
+    fault_tolerance = "quorum"
     reference = "Li et al., Model-Contrastive Federated Learning, 2021, arXiv:2103.16257"
 
     async def server(self, node: Node) -> None:
         state = node.get_trained_state(node.build_model())
-        weights = [node.get_weight(worker, node.count_samples(worker)) for worker in node.workers]
+        rounds = Rounds(node, self.hyper)  # sends and gathers, also if workers crash and restart
         for version in count():
-            await send_model(node, node.workers, "model", state, version=version)
-            messages = await node.gather("trained", node.workers, version=version)
+            await rounds.broadcast(node.workers, "model", state, version=version)
+            messages = await rounds.gather("trained", node.workers, version=version)
+            weights = [node.get_weight(message.sender, node.count_samples(message.sender)) for message in messages]
             state = weighted_mean([message.tensors for message in messages], weights)
             node.snapshot(state, version + 1)
 
     async def worker(self, node: Node) -> None:
         net, shared, previous = node.build_model(), node.build_model().eval(), node.build_model().eval()
         while True:
-            message = await node.recv("model")
+            message = await recv_latest(node, "model", node.server)
             net.load_state_dict(message.tensors, strict=False)
             shared.load_state_dict(message.tensors, strict=False)
             optimiser = node.build_optimiser(net)

@@ -19,7 +19,7 @@ class Loops(Protocol):
     def build_optimiser(self, model: torch.nn.Module | Iterable[torch.nn.Parameter]) -> torch.optim.Optimizer:
         """Return a new instance of the workload's optimiser. Each `step` applies the clipping and the schedule.
 
-        If you change the `lr` of a parameter group, the schedule no longer sets it.
+        If you change the `lr` of a parameter group, the schedule no longer sets it. Derive it from `node.lr` then.
 
         Args:
             model: The module or the parameters to update.

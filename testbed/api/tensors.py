@@ -4,6 +4,7 @@ They travel as a vector with a compressed description of their structure, follow
 """
 
 import json
+import math
 import struct
 import sys
 import zlib
@@ -42,17 +43,26 @@ def require_vector(value: object, call: str) -> None:
     raise ComputeError(f"{call} takes a flat NumPy vector, but got a {type(value).__name__}; {hint}, or {loop}")
 
 
-def map_tensors(function: Callable[..., Any], first: Any, *others: Any) -> Any:
-    """Apply a function to the corresponding tensors of some nested dicts and lists. Numbers are those of the first."""
-    if is_tensor(first):
+def map_tensors(function: Callable[..., Any], first: Any, *others: Any, numbers: bool = False) -> Any:
+    """Apply a function to the corresponding tensors of some nested dicts and lists, and optionally to their numbers.
+
+    Other values are those of the first structure.
+    """
+    if is_tensor(first) or (numbers and isinstance(first, int | float) and not isinstance(first, bool)):
         return function(first, *others)
-    if isinstance(first, Mapping):
-        return {key: map_tensors(function, item, *(other[key] for other in others)) for key, item in first.items()}
-    if isinstance(first, list | tuple | Iterator | ValuesView):
-        items = [map_tensors(function, *row) for row in zip(first, *others, strict=True)]
-        return tuple(items) if isinstance(first, tuple) else items
     if isinstance(first, _PLAIN_TYPES):
         return first
+    if isinstance(first, Mapping):
+        for other in others:
+            if keys := first.keys() ^ other.keys():
+                raise ComputeError(
+                    f"only some of the dicts have the key {min(map(repr, keys))}; give all the same keys"
+                )
+        rows = {key: (item, *(other[key] for other in others)) for key, item in first.items()}
+        return {key: map_tensors(function, *row, numbers=numbers) for key, row in rows.items()}
+    if isinstance(first, list | tuple | Iterator | ValuesView):
+        items = [map_tensors(function, *row, numbers=numbers) for row in zip(first, *others, strict=True)]
+        return tuple(items) if isinstance(first, tuple) else items
     hint = "send a NumPy vector by itself, or tensors in dicts and lists"
     if hasattr(first, "state_dict"):
         hint = "send its state_dict()"
@@ -72,9 +82,11 @@ def _clone(tensor: torch.Tensor) -> torch.Tensor:
 
 
 def sum_weighted(terms: Sequence[Any], factors: Sequence[float]) -> Any:
-    """Return the weighted sum of like structures. It has their types, so an integer counter is rounded."""
+    """Return the mean of like structures, given factors that sum to 1. A tensor of integers is rounded."""
 
-    def add(*tensors: torch.Tensor) -> torch.Tensor:
+    def add(*tensors: Any) -> Any:
+        if not is_tensor(tensors[0]):  # equal numbers stay exact, as the settings in an optimiser's state must
+            return tensors[0] if len(set(tensors)) == 1 else math.sumprod(tensors, factors)
         dtype = tensors[0].dtype
         is_integer = not (dtype.is_floating_point or dtype.is_complex)
         precision = torch.float64 if is_integer else torch.promote_types(dtype, torch.float32)
@@ -83,13 +95,15 @@ def sum_weighted(terms: Sequence[Any], factors: Sequence[float]) -> Any:
             total += tensor.detach().to(precision) * factor
         return (total.round() if is_integer else total).to(dtype)
 
-    return map_tensors(add, *terms)
+    return map_tensors(add, *terms, numbers=True)
 
 
 def view_bytes(tensor: torch.Tensor) -> np.ndarray:
     """Return the bytes of a tensor of any type, in the host's memory."""
     if tensor.layout != torch.strided or tensor.is_quantized or tensor.is_nested:
         raise ComputeError("a message can hold only dense tensors; send the indices, values or scales separately")
+    if tensor.dtype is torch.float32:  # the usual case, in fewer calls
+        return tensor.detach().cpu().numpy().ravel().view(np.uint8)
     values = tensor.detach().cpu().resolve_conj().contiguous().view(-1)
     return values.as_strided(values.shape, (1,)).view(torch.uint8).numpy()  # a single value may have any stride
 

@@ -57,6 +57,11 @@ class Centred(nn.Linear):
             self.centre.lerp_(x.mean(0), 0.5)
         return super().forward(x - self.centre)
 
+def unsaved():
+    net = Centred()
+    net.register_buffer("centre", torch.zeros(6), persistent=False)
+    return net
+
 def smooth(logits, labels):
     return nn.functional.cross_entropy(logits, labels, label_smoothing=0.1)
 """

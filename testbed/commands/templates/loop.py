@@ -12,11 +12,11 @@ from typing import Annotated
 
 from annotated_types import Ge
 
-from testbed.api import PLAIN_SGD, Algorithm, Node, Traits, send_model, weighted_mean
+from testbed.api import PLAIN_SGD, Algorithm, Node, RoundOptions, Rounds, Traits, recv_latest, weighted_mean
 
 
 @dataclass(frozen=True)
-class Hyper:
+class Hyper(RoundOptions):
     """Hyperparameters. Give each a type with bounds, a default and a docstring."""
 
     local_steps: Annotated[int, Ge(0)] = 10
@@ -29,20 +29,22 @@ class StartingPoint(Algorithm[Hyper]):
     Hyper = Hyper
     roles = ("server",)
     uses_torch = True
+    fault_tolerance = "quorum"
 
     async def server(self, node: Node) -> None:
         state = node.get_trained_state(node.build_model())  # the state_dict, without what is frozen
-        weights = [node.get_weight(worker, node.count_samples(worker)) for worker in node.workers]  # n_k
+        rounds = Rounds(node, self.hyper)  # sends and gathers, also if workers crash and restart
         for version in count():
-            await send_model(node, node.workers, "model", state, version=version)
-            messages = await node.gather("trained", node.workers, version=version)
+            await rounds.broadcast(node.workers, "model", state, version=version)
+            messages = await rounds.gather("trained", node.workers, version=version)
+            weights = [node.get_weight(message.sender, node.count_samples(message.sender)) for message in messages]
             state = weighted_mean([message.tensors for message in messages], weights)
             node.snapshot(state, version + 1)  # submit W_{t+1} for evaluation
 
     async def worker(self, node: Node) -> None:
         net = node.build_model()
         while True:
-            message = await node.recv("model")
+            message = await recv_latest(node, "model", node.server)
             net.load_state_dict(message.tensors, strict=False)
             optimiser = node.build_optimiser(net)  # a new one in each round, without momentum
             async for batch in node.batches(self.hyper.local_steps):

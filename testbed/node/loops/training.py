@@ -64,8 +64,10 @@ class LoopsMixin(StagesMixin):
 
     def build_optimiser(self, model: torch.nn.Module | Iterable[torch.nn.Parameter]) -> torch.optim.Optimizer:
         objective = self._modules.objective
-        module = model if isinstance(model, torch.nn.Module) else torch.nn.ParameterList(model)
-        return build_optimiser(objective, module, lambda: (self._lr.value, self._locate_step()))
+        return build_optimiser(objective, model, lambda: (self._lr.value, self._locate_step()), self._on_own_rate)
+
+    def _on_own_rate(self) -> None:
+        """Note that a step of a built optimiser does not follow the schedule. The short test observes this."""
 
     def loss(self, model: torch.nn.Module, batch: Any) -> torch.Tensor:
         return self._modules.compute_loss(model, batch, self._locate_step())
@@ -128,11 +130,11 @@ class _Batches:
     def __aiter__(self) -> _Batches:
         return self
 
-    def __anext__(self) -> Awaitable[Any]:
+    async def __anext__(self) -> Any:
         if not self._remaining:
             raise StopAsyncIteration
         self._remaining -= 1
-        return self.take_step()
+        return await self.take_step()
 
     def __iter__(self) -> Any:
         raise ComputeError('each batch takes virtual time; write "async for batch in node.batches(steps)"')

@@ -43,11 +43,12 @@ class FlatTensors:
     def __init__(self, tensors: Any) -> None:
         by_type: dict[torch.dtype, list[torch.Tensor]] = defaultdict(list)
 
-        def add(tensor: torch.Tensor) -> torch.Tensor:
+        def add(value: Any) -> None:
+            tensor = _to_tensor(value)
             by_type[tensor.dtype].append(tensor)
-            return tensor.detach()
 
-        self._structure = map_tensors(add, tensors)
+        self._structure = map_tensors(torch.Tensor.detach, tensors)
+        map_tensors(add, _sort_keys(self._structure), numbers=True)
         self.is_float32 = by_type.keys() <= {torch.float32}
         self.unit = max([1, *(dtype.itemsize // 4 for dtype in by_type)])
         """Number of the vector's values that must stay together, since they hold one number."""
@@ -73,10 +74,25 @@ class FlatTensors:
         data = vector.view(np.uint8)
         positions = {dtype: 4 * start for start, _, dtype in self._segments}
 
-        def read(like: torch.Tensor) -> torch.Tensor:
+        def read(value: Any) -> Any:
+            like = _to_tensor(value)
             tensor = torch.empty(like.shape, dtype=like.dtype)
             view_bytes(tensor)[:] = data[positions[like.dtype] :][: tensor.nbytes]
             positions[like.dtype] += tensor.nbytes
-            return tensor.to(like.device)
+            if like is value:
+                return tensor.to(like.device)
+            return int(tensor) if isinstance(value, int) and float(tensor).is_integer() else float(tensor)
 
-        return map_tensors(read, self._structure)
+        values = map_tensors(read, _sort_keys(self._structure), numbers=True)
+        return map_tensors(lambda _, value: value, self._structure, values, numbers=True)
+
+
+def _to_tensor(value: torch.Tensor | float) -> torch.Tensor:
+    return value if isinstance(value, torch.Tensor) else torch.tensor(value, dtype=torch.float64)
+
+
+def _sort_keys(item: Any) -> Any:
+    """Return a structure in an order that does not depend on how each member has filled its dicts."""
+    if isinstance(item, dict):
+        return {key: _sort_keys(item[key]) for key in sorted(item, key=repr)}
+    return list(map(_sort_keys, item)) if isinstance(item, list | tuple) else item

@@ -1,6 +1,7 @@
 """What the short test requires of a PyTorch loop: that it follows the workload's keys and pays for its passes."""
 
 import copy
+import linecache
 import sys
 from collections import Counter, defaultdict
 from collections.abc import AsyncIterator
@@ -8,6 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+from weakref import WeakSet
 
 import torch
 from torch.optim.optimizer import register_optimizer_step_post_hook
@@ -48,12 +50,17 @@ class LoopObserver:
         self._model = self._modules.build(objective.initial)
         self.calls: Counter[str] = Counter()
         self.num_rounds = 0
+        self.num_groups = 0
+        """Parameter groups of the latest result of `build_optimiser`."""
         self._work: dict[str, _Work] = defaultdict(_Work)
         """By the location of the call."""
         self._latest: dict[Isolation | None, _Work] = {}
+        self._workers: set[Isolation | None] = set()
         self._plain: _Work | None = None
         self.counter = OperationCounter(self._add_operations)
-        register_optimizer_step_post_hook(lambda *_: self.calls.update(["step"]))
+        self.built: WeakSet[torch.optim.Optimizer] = WeakSet()
+        """The results of `build_optimiser`."""
+        register_optimizer_step_post_hook(self._add_update)
 
     @property
     def has_finished_step(self) -> bool:
@@ -64,6 +71,8 @@ class LoopObserver:
         """Return a node that reports to this observer."""
         node = _ObservedNode(*arguments)
         node.observer = self
+        if node.role == "worker":
+            self._workers.add(node.isolation)
         return node
 
     def _add_operations(self, count: int) -> None:
@@ -71,6 +80,12 @@ class LoopObserver:
             self._plain.counted += count
         elif work := self._latest.get(Isolation.active):
             work.counted += count
+        elif Isolation.active in self._workers:
+            self.calls["operation without a batch"] += 1
+
+    def _add_update(self, optimiser: torch.optim.Optimizer, *_: object) -> None:
+        place = "worker" if Isolation.active in self._workers else "server"
+        self.calls[f"{'built' if optimiser in self.built else 'own'} step on a {place}"] += 1
 
     def pause(self) -> None:
         """Ignore the running node's operations until its next batch, since the vector API charges for its own."""
@@ -95,7 +110,7 @@ class LoopObserver:
                 ratio = f"{work.counted / work.plain:.2f}"
                 problem = f"a step takes {ratio} times the operations of node.loss(...).backward()"
                 fix = f"write node.batches(..., cost={ratio})"
-                problems.append(f"{location}: {problem}, but has a cost of {work.charged / work.plain:.3g}; {fix}")
+                problems.append(f"{location}, {problem}, but has a cost of {work.charged / work.plain:.3g}; {fix}")
         if self.has_finished_step:
             problems += [f"{self._run.algorithm.label}: {problem}" for problem in self._list_ignored()]
         return problems
@@ -103,24 +118,40 @@ class LoopObserver:
     def _list_ignored(self) -> list[str]:
         workload, calls = self._run.workload, self.calls
         problems = []
-        if not calls["batch"] or calls["vectors"]:
+        if calls["vectors"]:
             return []
+        if not calls["batch"]:
+            problem = "the workers run their models on other data than their share, and in no virtual time"
+            fix = 'write "async for batch in node.batches(steps)" instead of iterating over your loader'
+            return [f"{problem}; {fix}"] if calls["operation without a batch"] else []
         if not calls["loss"] and (keys := _list_loss_keys(workload)):
             fix = "call node.loss(model, batch), and add your own terms to it"
             problems.append(f"the loop has its own loss, so it ignores {join_names(keys)}; {fix}")
-        if calls["optimiser"]:
-            return problems
         build = "use node.build_optimiser(model)"
-        if keys := self._omit_own(_list_optimiser_keys(workload)):
-            fix = f"{build}, or {_format_removal(keys)}"
-            problems.append(f"the loop has its own optimiser, so it ignores {join_names(keys)}; {fix}")
-        num_updates = min(calls["batch"], calls["step"]) or self.num_rounds * len(self._run.network.workers)
-        if not calls["lr"] and "lr" not in self._run.algorithm.hyper:
-            problems.append(f"the loop never reads node.lr, so it ignores lr; {build}, or pass node.lr to your own")
-        elif 2 * calls["lr"] <= num_updates and (keys := self._omit_own(_list_schedule_keys(workload))):
-            fix = f"{build}, set your rate to node.lr before each step, or {_format_removal(keys)}"
-            problems.append(f"the loop does not read node.lr at each step, so it ignores {join_names(keys)}; {fix}")
+        if self._uses_built_optimiser():
+            num_updates = calls["own rate"] // max(1, self.num_groups)
+        else:
+            if keys := self._omit_own(_list_optimiser_keys(workload)):
+                fix = f"{build}, or {_format_removal(keys)}"
+                problems.append(f"the loop has its own optimiser, so it ignores {join_names(keys)}; {fix}")
+            if not calls["lr"] and "lr" not in self._run.algorithm.hyper:
+                fix = f"{build}, or pass node.lr to your own"
+                return [*problems, f"the loop never reads node.lr, so it ignores lr; {fix}"]
+            num_updates = calls["own step on a worker"] or self.num_rounds * len(self._run.network.workers)
+        keys = self._omit_own(_list_schedule_keys(workload))
+        if keys and num_updates and 2 * calls["lr"] <= min(num_updates, calls["batch"]):
+            fix = f"leave the rate to node.build_optimiser, read node.lr for each step, or {_format_removal(keys)}"
+            problems.append(f"the loop sets its own rate, so it ignores {join_names(keys)}; {fix}")
         return problems
+
+    def _uses_built_optimiser(self) -> bool:
+        """Return whether the workload's optimiser trains. A server's counts only if workers have none of their own."""
+        calls = self.calls
+        if calls["built step on a worker"] or calls["vector optimiser"]:
+            return True
+        if calls["own step on a worker"]:
+            return False
+        return bool(calls["built step on a server"] or (self.num_groups and not self.num_rounds))  # none is due yet
 
     def _omit_own(self, keys: list[str]) -> list[str]:
         """Omit the keys for which the algorithm has a hyperparameter of the same name."""
@@ -136,11 +167,16 @@ class _ObservedNode(NodeImpl):
         return super().lr
 
     def build_optimiser(self, model: Any) -> torch.optim.Optimizer:
-        self.observer.calls["optimiser"] += 1
-        return super().build_optimiser(model)
+        optimiser = super().build_optimiser(model)
+        self.observer.built.add(optimiser)
+        self.observer.num_groups = len(optimiser.param_groups)
+        return optimiser
+
+    def _on_own_rate(self) -> None:
+        self.observer.calls["own rate"] += 1
 
     def optimiser(self) -> Optimiser:
-        self.observer.calls["optimiser"] += 1
+        self.observer.calls["vector optimiser"] += 1
         return super().optimiser()
 
     def loss(self, model: torch.nn.Module, batch: Any) -> torch.Tensor:
@@ -154,7 +190,8 @@ class _ObservedNode(NodeImpl):
 
     def batches(self, steps: int, *, batch: int | None = None, cost: float = 1.0) -> AsyncIterator[Any]:
         caller = sys._getframe(1)
-        location = f"{Path(caller.f_code.co_filename).name}:{caller.f_lineno}"
+        file, line = caller.f_code.co_filename, caller.f_lineno
+        location = f'{Path(file).name}:{line}: in "{linecache.getline(file, line).strip()}"'
         batches: Any = super().batches(steps, batch=batch, cost=cost)
         take_step = batches.take_step
 
@@ -187,6 +224,7 @@ def _list_schedule_keys(workload: Workload) -> list[str]:
         "lr_warm_up": workload.lr_warm_up or workload.lr_warm_up_fraction,
         "lr_drops": workload.lr_drops or workload.lr_drop_fractions,
         "lr_cosine": workload.lr_cosine or workload.lr_cosine_fraction,
+        "optimizer": workload.traits.has_scheduler,
     }
     return [key for key, value in settings.items() if value]
 

@@ -34,6 +34,10 @@ def find_trained_buffer(backend: TorchBackend, reader: BatchReader) -> str:
     if not backend.buffers.list_other_buffers():
         return ""
     with perturb_parameters(backend.module, scale=NOISE_SCALE), suppress(*FAILURES):
+        name = _Trial(backend, reader).run()
+        if name or backend.trainer is None:
+            return name
+        backend.trainer.training_samples = backend.trainer.evaluation_samples = LATE_STEP
         return _Trial(backend, reader).run()
     return ""
 

@@ -11,6 +11,7 @@ from testbed.api import ComputeError, Vector
 from testbed.api.tensors import is_vector
 from testbed.workload.datasets.batches import split_batch
 from testbed.workload.objective import Objective
+from testbed.workload.seeding import keep_global_rngs
 from testbed.workload.steps.calling import to_device
 from testbed.workload.steps.lightning import SkippedBatch
 from testbed.workload.steps.step import Step
@@ -55,9 +56,12 @@ class Modules:
     def get_trained_state(self, module: nn.Module) -> State:
         """Return the parameters that are trained in the workload or in a module, and the buffers that change."""
         net = self._net
-        tensors = _list_tensors(module).items()
+        tensors = _list_tensors(module)
         names = net.parameters.keys() | net.submitted.trained.keys()
-        return {name: tensor.detach() for name, tensor in tensors if tensor.requires_grad or name in names}
+        for name, initial in net.submitted.initial.items():  # a buffer may first change after a warm-up
+            if name not in names and name in tensors and not _is_close(tensors[name], initial):
+                names.add(name)
+        return {name: tensor.detach() for name, tensor in tensors.items() if tensor.requires_grad or name in names}
 
     def to_vector(self, model: Any) -> Vector:
         """Return the parameters of a module, a `state_dict` or a vector, followed by its buffers.
@@ -96,12 +100,29 @@ class Modules:
         batch = self.objective.read_whole_batch(rank, start, size)
         return batch if self._net.device == "cpu" else to_device(batch, self._net.device)
 
+    def _is_mixed(self, labels: Any) -> bool:
+        """Return whether the loop has turned class indices into probabilities, as mixup does, for the built-in loss."""
+        if not (isinstance(labels, torch.Tensor) and labels.ndim == 2 and labels.is_floating_point()):
+            return False
+        return labels.shape[1] > 1 and self._has_class_indices
+
+    @cached_property
+    def _has_class_indices(self) -> bool:
+        with keep_global_rngs():
+            _, labels = split_batch(self.read_batch(0, 0, 2))
+        has_indices = isinstance(labels, torch.Tensor) and labels.ndim == 1 and not labels.is_floating_point()
+        return has_indices and self._net.step.is_built_in
+
     def compute_loss(self, module: nn.Module, batch: Any, samples: int) -> torch.Tensor:
         """Return the workload's loss. `samples` is the progress of all workers, which a Lightning module may read."""
         if not isinstance(module, nn.Module):
             raise ComputeError(f"node.loss got a {type(module).__name__}; call it as node.loss(module, batch)")
         inputs, labels = split_batch(batch)
+        if self._is_mixed(labels):
+            return nn.functional.cross_entropy(module(inputs), labels)
         if self._step is None or self._step.module is not module:
+            if self._net.trainer and getattr(module, "_trainer", None) is None:  # Lightning omits it from a copy
+                self._net.lend_trainer(module)
             self._step = self._net.step.bind(module, inputs, labels)
         if self.objective.workload.training_step and self._step.info.lazy:
             inputs = batch
@@ -119,4 +140,6 @@ def _list_tensors(module: nn.Module) -> State:
 
 def _is_close(value: torch.Tensor, initial: torch.Tensor) -> bool:
     value = value.detach().to(initial)
-    return torch.equal(value, initial) or torch.allclose(value, initial, rtol=1e-5, atol=0)
+    if value.shape != initial.shape:
+        return False
+    return torch.equal(value, initial) or torch.allclose(value, initial, rtol=1e-5, atol=0, equal_nan=True)

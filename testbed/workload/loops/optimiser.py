@@ -1,7 +1,8 @@
 """The workload's optimiser as a `torch.optim.Optimizer`, whose steps also clip the gradient and follow the schedule."""
 
-from collections.abc import Callable
-from contextlib import nullcontext
+from collections.abc import Callable, Iterable
+from contextlib import ExitStack, nullcontext
+from functools import partial
 from typing import Any
 
 import torch
@@ -19,23 +20,61 @@ type Locate = Callable[[], tuple[float, int]]
 """Function that returns the current learning rate, and the samples of all workers."""
 
 
-def build_optimiser(objective: Objective, module: nn.Module, locate: Locate) -> Optimizer:
-    """Return a new optimiser for a module."""
+def build_optimiser(
+    objective: Objective, model: nn.Module | Iterable[Any], locate: Locate, on_own_rate: Callable[[], None]
+) -> Optimizer:
+    """Return a new optimiser for a module or some parameters. It calls `on_own_rate` if the loop sets a rate."""
     workload = objective.workload
     if not workload.has_torch_optimiser:
-        optimiser = _build_equivalent(workload, [p for p in module.parameters() if p.requires_grad])
-    elif len(parts := configure(workload, module).optimisers) == 1 and workload.optimiser != MUON:
+        optimiser = _build_equivalent(workload, model.parameters() if isinstance(model, nn.Module) else model)
+    elif len(parts := _configure(objective, model)) == 1 and workload.optimiser != MUON:
         (optimiser,) = parts
     else:
         widens = workload.optimiser == MUON and has_slow_products(objective.torch_net.device)
         optimiser = Combined(parts, widens_products=widens)
-    hook = _BeforeStep(objective, optimiser, locate)
-    if workload.has_lr_schedule or workload.clip is not None:
-        optimiser.register_step_pre_hook(hook)
+    if workload.has_lr_schedule:
+        schedule = _Schedule(objective, optimiser, locate, on_own_rate)
+        optimiser.register_step_pre_hook(schedule.apply)
+        optimiser.register_load_state_dict_post_hook(schedule.adopt_rates)
+    if workload.clip is not None:
+        optimiser.register_step_pre_hook(partial(_clip, workload.clip))
     return optimiser
 
 
-def _build_equivalent(workload: Workload, parameters: list[nn.Parameter]) -> Optimizer:
+def _configure(objective: Objective, model: nn.Module | Iterable[Any]) -> list[Optimizer]:
+    """Return the workload's PyTorch optimisers. They include the parameters that the loop has frozen for now."""
+    if not isinstance(model, nn.Module):
+        parameters = list(model)
+        if not all(isinstance(item, nn.Parameter) for item in parameters):
+            problem = f"build_optimiser cannot give {objective.workload.optimiser} parameter groups or plain tensors"
+            raise ComputeError(f"{problem}; pass a module, or instances of nn.Parameter")
+        model = nn.ParameterList(parameters)
+    frozen = {name for name, p in objective.torch_net.module.named_parameters() if not p.requires_grad}
+    with ExitStack() as stack:
+        for name, parameter in model.named_parameters():
+            if name not in frozen and parameter.is_floating_point():
+                stack.callback(parameter.requires_grad_, parameter.requires_grad)
+                parameter.requires_grad_()
+        return configure(objective.workload, model).optimisers
+
+
+def _clip(max_norm: float, optimiser: Optimizer, arguments: tuple[Any, ...], options: dict[str, Any]) -> Any:
+    """Clip the gradient before a step, or after the step's closure has computed it."""
+    parameters = [parameter for group in optimiser.param_groups for parameter in group["params"]]
+    closure = arguments[1] if len(arguments) > 1 else options.get("closure")
+    if closure is None:
+        nn.utils.clip_grad_norm_(parameters, max_norm)
+        return None
+
+    def compute_clipped() -> Any:
+        loss = closure()
+        nn.utils.clip_grad_norm_(parameters, max_norm)
+        return loss
+
+    return (optimiser, compute_clipped, *arguments[2:]), {key: options[key] for key in options.keys() - {"closure"}}
+
+
+def _build_equivalent(workload: Workload, parameters: Iterable[Any]) -> Optimizer:
     """Return PyTorch's implementation of a built-in optimiser."""
     name = workload.optimiser
     options: dict[str, Any] = {"lr": workload.lr, "weight_decay": workload.weight_decay}
@@ -47,26 +86,29 @@ def _build_equivalent(workload: Workload, parameters: list[nn.Parameter]) -> Opt
     raise ComputeError(f'PyTorch has no {name}; give this algorithm another optimizer, such as "optimizer: sgd"')
 
 
-class _BeforeStep:
-    """Hook that clips the gradient, and sets the rate of each group whose rate the loop has never set."""
+class _Schedule:
+    """Hooks that set the rate of each group whose rate the loop has never set."""
 
-    def __init__(self, objective: Objective, optimiser: Optimizer, locate: Locate) -> None:
-        self._objective, self._locate = objective, locate
+    def __init__(
+        self, objective: Objective, optimiser: Optimizer, locate: Locate, on_own_rate: Callable[[], None]
+    ) -> None:
+        self._objective, self._locate, self._on_own_rate = objective, locate, on_own_rate
         self._rates: list[float | None] = [group["lr"] for group in optimiser.param_groups]
         """The rate that each group was given last, or None if the loop sets it."""
-        self._apply_schedule(optimiser)
+        if not objective.workload.has_torch_optimiser:
+            self._rates = [objective.workload.lr] * len(self._rates)
+        self.apply(optimiser)
 
-    def __call__(self, optimiser: Optimizer, *_: object) -> None:
-        workload = self._objective.workload
-        if workload.clip is not None:
-            parameters = [parameter for group in optimiser.param_groups for parameter in group["params"]]
-            nn.utils.clip_grad_norm_(parameters, workload.clip)
-        if workload.has_lr_schedule:
-            self._apply_schedule(optimiser)
+    def adopt_rates(self, optimiser: Optimizer) -> None:
+        """Keep following the schedule after `load_state_dict`, which restores earlier rates."""
+        groups = zip(self._rates, optimiser.param_groups, strict=False)
+        self._rates = [None if rate is None else group["lr"] for rate, group in groups]
 
-    def _apply_schedule(self, optimiser: Optimizer) -> None:
+    def apply(self, optimiser: Optimizer, *_: object) -> None:
+        """Set the rates of the next step."""
         objective = self._objective
         lr, samples = self._locate()
+        self._rates += [optimiser.defaults.get("lr")] * (len(optimiser.param_groups) - len(self._rates))  # added groups
         scheduled: list[dict[str, Any]] = [{"lr": lr} for _ in self._rates]
         if objective.workload.has_torch_optimiser:
             if len(scheduled) != len(list_groups(objective.stepper.configuration.optimisers)):
@@ -75,6 +117,7 @@ class _BeforeStep:
         for index, (group, settings) in enumerate(zip(optimiser.param_groups, scheduled, strict=False)):
             if group["lr"] != self._rates[index]:
                 self._rates[index] = None
+                self._on_own_rate()
                 del settings["lr"]
             else:
                 self._rates[index] = settings["lr"]

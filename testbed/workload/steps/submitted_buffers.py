@@ -59,7 +59,7 @@ class SubmittedBuffers:
         state = {}
         parts = torch.split(values, [initial.numel() + 1 for initial in self.initial.values()]) if len(values) else ()
         for (name, initial), part in zip(self.initial.items(), parts, strict=False):
-            if part[-1] == 1:
+            if part[-1] > 0.999:  # a mean of ones may be rounded
                 value = part[:-1].view(initial.shape).to(initial.device)
                 converted = (value if initial.is_floating_point() else value.round()).to(initial.dtype)
                 # An unchanged value stays exact, even if float32 cannot hold it.

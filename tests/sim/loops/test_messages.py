@@ -1,5 +1,6 @@
 """Messages and collectives carry tensors of any type at their true size."""
 
+import numpy as np
 import pytest
 import torch
 
@@ -82,6 +83,23 @@ def test_other_collectives_and_exchanges():
     states = [make_state(rank) for rank in range(4)]
     expected = states[::2], states[1::2], states[1], torch.tensor([4.0, 6.0]), states[:1]
     torch.testing.assert_close(record(worker)[1], expected, rtol=0, atol=0)
+
+
+def test_all_reduce_adds_numbers_and_matches_keys():
+    async def worker(node):
+        items = [("a", torch.ones(2)), ("b", torch.full((2,), 100.0)), ("n", 10 + node.rank), ("loss", node.rank / 2)]
+        return await node.all_reduce(node.workers, "sum", dict(items[:: -1 if node.rank else 1]))
+
+    total = record(worker)[1]
+    assert list(total) == ["loss", "n", "b", "a"]
+    assert (total["loss"], total["n"], total["b"].tolist(), total["a"].tolist()) == (0.5, 21, [200, 200], [2, 2])
+
+
+def test_weighted_mean_averages_numbers():
+    assert weighted_mean([1.0, 3.0]) == weighted_mean([np.float32(1), np.float32(3)]) == 2
+    assert weighted_mean([{"n": 1, "lr": 0.1}, {"n": 5, "lr": 0.1}], [3, 1]) == {"n": 2, "lr": 0.1}
+    with pytest.raises(ComputeError, match="only some of the dicts have the key 'b'"):
+        weighted_mean([{"a": 1}, {"a": 1, "b": 1}])
 
 
 def test_weighted_mean_keeps_types():

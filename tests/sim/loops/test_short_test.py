@@ -21,13 +21,15 @@ class Mine(Algorithm):
         net = node.build_model()
         optimiser = {optimiser}
         for version in count(1):
-            async for x, y in node.batches(5, cost={cost}):
+            {loop}:
                 optimiser.zero_grad()
                 {loss}.backward()
                 {extra}
                 optimiser.step()
             node.snapshot(net, version)
+            await node.sleep(0.01)
 """
+LOOP = "async for x, y in node.batches(5, cost={cost})"
 OWN_SGD = "torch.optim.SGD(net.parameters(), node.lr)"
 OWN_LOSS = "torch.nn.functional.cross_entropy(net(x), y)"
 SECOND_GRADIENT = "torch.autograd.grad(node.loss(net, (x, y)), list(net.parameters()))"
@@ -36,6 +38,7 @@ ACCEPTED = {
     "keys": ({}, {"sgd_momentum": 0.9, "clip": 1, "weight_decay": 0.1, "lr_cosine": 1000}),
     "own": ({"optimiser": OWN_SGD, "loss": OWN_LOSS}, {}),
     "scheduled": ({"optimiser": OWN_SGD, "extra": "optimiser.param_groups[0]['lr'] = node.lr"}, {"lr_cosine": 1000}),
+    "scaled": ({"extra": "optimiser.param_groups[0]['lr'] = 2 * node.lr"}, {"lr_cosine": 1000}),
     "paid": ({"extra": SECOND_GRADIENT, "cost": 1.6}, {}),
     "products": ({"extra": "torch.ones(200, 200) @ torch.ones(200, 200)"}, {"optimizer": "adamw", "lr": 0.01}),
 }
@@ -48,6 +51,9 @@ REFUSED = {
     "adam": ({"optimiser": OWN_SGD}, {"optimizer": "adam", "lr": 0.01}, "ignores optimizer"),
     "rate": ({"optimiser": "torch.optim.SGD(net.parameters(), 0.1)"}, {}, "never reads node.lr"),
     "schedule": ({"optimiser": OWN_SGD}, {"lr_cosine": 1000}, "ignores lr_cosine"),
+    "replaced": ({"extra": "optimiser.param_groups[0]['lr'] = 0.5"}, {"lr_cosine": 1000}, "ignores lr_cosine"),
+    "unused": ({"optimiser": f"(node.build_optimiser(net), {OWN_SGD})[1]"}, {"clip": 1}, "ignores clip"),
+    "loader": ({"loop": "for x, y in [(torch.ones(4, 6), torch.arange(4))]"}, {}, "in no virtual time"),
     "unpaid": ({"extra": SECOND_GRADIENT, "cost": 1.4}, {}, r"py:13: .* write node.batches\(..., cost=2.00\)"),
     # The forward pass has 6 * 16 + 16 * 4 products per sample, and the backward pass 6 * 16 + 2 * 16 * 4.
     "inference": ({"extra": "with torch.inference_mode(): net(x)"}, {}, r"cost=1.42\)"),
@@ -57,7 +63,9 @@ REFUSED = {
 
 def write_entries(directory, cases):
     for name, (parts, *_) in cases.items():
-        (directory / f"{name}.py").write_text(SOURCE.format(**DEFAULTS | parts))
+        (directory / f"{name}.py").write_text(
+            SOURCE.replace("{loop}", parts.get("loop", LOOP)).format(**DEFAULTS | parts)
+        )
     return [{"use": str(directory / f"{name}.py"), **keys} for name, (_, keys, *_) in cases.items()]
 
 

@@ -1,12 +1,15 @@
 """A PyTorch loop trains as the built-in algorithms do, and its node shares no state with others."""
 
 import asyncio
+import copy
 import random
 from dataclasses import replace
+from functools import partial
 
 import numpy as np
 import pytest
 import torch
+from torch.nn.utils import parameters_to_vector
 
 from testbed.api import Algorithm, ComputeError
 from testbed.commands.templates.loop import Hyper, StartingPoint
@@ -23,6 +26,24 @@ from tests.support.stand_in_gpu import use_stand_in_gpu
 
 FEDAVG = load_algorithm("fedavg")
 MLP = Workload("digits", "mlp", batch_size=16, lr=0.1)
+LATE = """
+import torch
+from pytorch_lightning import LightningModule
+
+class Late(LightningModule):
+    def __init__(self):
+        super().__init__()
+        self.linear = torch.nn.Linear(64, 10)
+        self.register_buffer("centre", torch.zeros(64))
+
+    def forward(self, x):
+        return self.linear(x.flatten(1) - self.centre)
+
+    def training_step(self, batch, index):
+        if self.global_step >= 2:
+            self.centre.lerp_(batch[0].flatten(1).mean(0), 0.5)
+        return torch.nn.functional.cross_entropy(self(batch[0]), batch[1])
+"""
 
 
 def run_both(horizon=1.5, steps=5, **changes):
@@ -53,8 +74,21 @@ def assert_same_training(built_in, loop, atol=2e-6):
         {"workload": replace(MLP, lr_cosine=2000, lr_warm_up=300), "network": build_random_star(4, 1)},
         {"failures": (Failure(host="w2", time=0.3, duration=0.4, kind="pause"),)},
         {"failures": (Failure(host="server", time=0.5, duration=0.3),)},
+        {"failures": (Failure(host="w2", time=0.005, duration=0.4),)},
     ],
-    ids=["plain", "stragglers", "payload", "keys", "flipped", "equal", "samples", "schedule", "pause", "crash"],
+    ids=[
+        "plain",
+        "stragglers",
+        "payload",
+        "keys",
+        "flipped",
+        "equal",
+        "samples",
+        "schedule",
+        "pause",
+        "crash",
+        "worker",
+    ],
 )
 def test_template_has_the_samples_times_and_weights_of_fedavg(changes):
     assert_same_training(*run_both(**changes), atol=2e-4)  # rounding can switch a ReLU
@@ -152,6 +186,99 @@ def record(worker, **options):
 
     trial(Recorded, **{"workers": 2, "horizon": 5} | options)
     return results
+
+
+@pytest.mark.parametrize("form", ["plain", "positional", "keyword"])
+def test_step_is_clipped(form):
+    async def worker(node):
+        net = node.build_model()
+        optimiser, before = node.build_optimiser(net), parameters_to_vector(net.parameters())
+        async for batch in node.batches(1):
+            closure = partial(lambda batch: node.loss(net, batch).backward(), batch)
+            if form == "plain":
+                closure()
+            optimiser.step(*[closure] * (form == "positional"), **{"closure": closure} if form == "keyword" else {})
+        return (parameters_to_vector(net.parameters()) - before).norm().item()
+
+    assert record(worker, workload=replace(MLP, clip=0.01))[0] == pytest.approx(0.1 * 0.01, rel=1e-3)
+
+
+def test_schedule_survives_a_reloaded_state():
+    async def worker(node):
+        net, state, rates = node.build_model(), None, []
+        for version in range(1, 4):
+            optimiser = node.build_optimiser(net)
+            if state:
+                optimiser.load_state_dict(state)
+            async for batch in node.batches(2):
+                node.loss(net, batch).backward()
+                optimiser.step()
+                rates.append(optimiser.param_groups[0]["lr"])
+            state = optimiser.state_dict()
+            node.snapshot(net, version)
+        return rates
+
+    rates = record(worker, workers=1, workload=replace(MLP, lr_warm_up=160))[0]
+    assert rates == pytest.approx([0.01 + 0.009 * step for step in range(6)])
+
+
+@pytest.mark.parametrize("options", ["", '{"foreach": false}'])
+def test_parameter_that_is_unfrozen_later_trains(options):
+    async def worker(node):
+        net = node.build_model().requires_grad_(False)
+        optimiser, before = node.build_optimiser(net), parameters_to_vector(net.parameters())
+        assert not any(p.requires_grad for p in net.parameters())
+        async for batch in node.batches(1):
+            node.loss(net.requires_grad_(), batch).backward()
+            optimiser.step()
+        return torch.equal(parameters_to_vector(net.parameters()), before)
+
+    assert record(worker, workload=replace(MLP, optimiser_options=options)) == {0: False, 1: False}
+
+
+def test_loss_accepts_mixed_labels():
+    async def worker(node):
+        net = node.build_model()
+        x, y = await anext(node.batches(1))
+        soft = 0.7 * torch.eye(10)[y] + 0.3 * torch.eye(10)[y.flip(0)]
+        return node.loss(net, (x, soft)).item(), -(soft * net(x).log_softmax(1)).sum(1).mean().item()
+
+    actual, expected = record(worker)[0]
+    assert actual == pytest.approx(expected)
+
+
+@pytest.mark.slow
+def test_late_buffer_of_a_lightning_module_is_refused_or_sent(tmp_path):
+    (tmp_path / "late.py").write_text(LATE)
+    workload = {"data": "digits", "model": f"{tmp_path}/late.py:Late", "optimizer": "sgd"}
+    sections = loop_project.make_sections(tmp_path, ["fedavg"])
+    sections["workload"] |= workload
+    runs = read_document(Document("study.yaml", sections), tmp_path / "study.yaml").runs
+    with pytest.raises(UserError, match='buffer "centre"'):
+        require_algorithms(runs)
+
+    async def worker(node):
+        net, sent = copy.deepcopy(node.build_model()), []
+        async for batch in node.batches(3):
+            node.loss(net, batch)
+            sent.append("centre" in node.get_trained_state(net))
+        return sent
+
+    assert record(worker, workers=1, workload=runs[0].workload) == {0: [False, False, True]}
+
+
+def test_unsaved_buffer_is_refused_for_a_loop_too(tmp_path):
+    runs = read_runs(tmp_path, [str(loop_project.EXAMPLES / "fedbn.py")], {"model": "unsaved"})
+    with pytest.raises(UserError, match="remove persistent=False"):
+        require_algorithms(runs)
+
+
+def test_rounded_mean_of_models_keeps_their_buffers(tmp_path):
+    (run,) = read_runs(tmp_path, ["fedavg"], {"model": "Centred"})
+    result = trial(StartingPoint, workers=3, horizon=0.5, workload=run.workload)
+    model = result.snapshots[-1].model
+    expected, actual = (result.objective.export_state(model * np.float32(x))["centre"] for x in (1, 1.0000001))
+    torch.testing.assert_close(actual, expected)
 
 
 def test_cost_and_batch_size_scale_the_time():

@@ -406,6 +406,26 @@ def test_sampler_with_hidden_weights_is_refused(size):
         apply_sampler(DataLoader(range(size), sampler=WeightedRandomSampler(weights, 9)), "test", is_training=False)
 
 
+def test_sampler_that_is_seeded_by_its_epoch_is_tried_on_several():
+    class Seeded(Drawn):
+        epoch = 0
+
+        def __init__(self, weights):
+            self.weights = weights
+
+        def set_epoch(self, epoch):
+            self.epoch = epoch
+
+        def __iter__(self):
+            generator = torch.Generator().manual_seed(self.epoch)
+            return iter(torch.multinomial(self.weights, 1000, replacement=True, generator=generator).tolist())
+
+    data = range(1000)
+    assert apply_sampler(DataLoader(data, sampler=Seeded(torch.ones(1000))), "train", is_training=True) == (data, None)
+    with pytest.raises(ValueError, match="Seeded draws some samples"):
+        apply_sampler(DataLoader(data, sampler=Seeded(torch.arange(1000.0) % 4 + 1)), "train", is_training=True)
+
+
 def test_weights_without_replacement_give_the_samplers_frequencies():
     sampler = WeightedRandomSampler([20.0] * 50 + [1.0] * 450 + [0.0], 100, replacement=False)
     dataset, weights = apply_sampler(DataLoader(range(501), sampler=sampler), "train", is_training=True)

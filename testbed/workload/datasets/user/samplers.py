@@ -1,11 +1,19 @@
 """What the sampler of a `DataLoader` says about its samples: which of them it draws, and how often."""
 
+import copy
 from itertools import islice
 from typing import Any
 
 import numpy as np
 lazy from scipy.optimize import brentq
-lazy from torch.utils.data import BatchSampler, RandomSampler, SequentialSampler, Subset, WeightedRandomSampler
+lazy from torch.utils.data import (
+    BatchSampler,
+    DistributedSampler,
+    RandomSampler,
+    SequentialSampler,
+    Subset,
+    WeightedRandomSampler,
+)
 
 from testbed.workload.datasets.base import Array
 from testbed.workload.seeding import seed_global_rngs
@@ -92,6 +100,9 @@ def _draw_epoch(sampler: Any, size: int, seed: int) -> Array:
 
 def _draw(sampler: Any, limit: int, seed: int) -> Array:
     """Return the first indices of a sampler or batch sampler."""
+    if hasattr(sampler, "set_epoch") and not isinstance(sampler, DistributedSampler):  # that one selects a part
+        sampler = copy.copy(sampler)
+        sampler.set_epoch(seed)
     with seed_global_rngs(seed):
         batches = ([item] if type(item) is int or np.ndim(item) == 0 else item for item in sampler)
         return np.fromiter(islice((int(i) for batch in batches for i in batch), limit), np.int64)
