@@ -56,6 +56,10 @@ _installed: dict[str, _Package] = {}
 """The package that currently has each name in `sys.modules`."""
 _displaced: dict[str, dict[str, ModuleType]] = {}
 """Modules that the calling script or notebook imported itself. They may be out of date, so they are not used."""
+_workload_modules: dict[tuple[str, bytes], ModuleType] = {}
+"""The module of each file that a workload names, by its real path and text. An import of that file gives it too."""
+_imported_modules: dict[tuple[str, bytes], ModuleType] = {}
+"""The module that the latest import of each file gave."""
 
 
 class Scope:
@@ -252,7 +256,19 @@ def unload_packages() -> None:
         _install(name, None)
     _restore_displaced()
     _packages.clear()
+    _workload_modules.clear()
+    _imported_modules.clear()
     importlib.invalidate_caches()
+
+
+def find_imported_module(path: Path, text: bytes) -> ModuleType | None:
+    """Return the module that user code got by importing a file, if it has done so."""
+    return _imported_modules.get((os.path.realpath(path), text))
+
+
+def offer_module(path: Path, text: bytes, module: ModuleType) -> None:
+    """Make later imports of a workload's file give its module, so that they have its classes."""
+    _workload_modules[os.path.realpath(path), text] = module
 
 
 def make_builtins(owner: Scope | _Package) -> dict[str, Any]:
@@ -317,9 +333,15 @@ class _UserLoader(SourceFileLoader):
         return self.source_to_code(text, self.path)
 
     def exec_module(self, module: ModuleType) -> None:
+        key = os.path.realpath(self.path), self.get_data(self.path)
+        if key in _workload_modules and not self.is_package(self.name):
+            self.get_code(self.name)  # for the manifest
+            sys.modules[self.name] = _imported_modules[key] = _workload_modules[key]
+            return
         vars(module)["__builtins__"] = make_builtins(self._package)
         search_path = set(sys.path)
         super().exec_module(module)
+        _imported_modules[key] = module
         if not all(map(is_library_path, set(sys.path) - search_path)):
             self._package.changes_path = True
 

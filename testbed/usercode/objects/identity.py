@@ -16,7 +16,7 @@ lazy import torch
 
 from testbed.usercode.objects.pickling import ObjectPickler, is_dense
 
-_FORMAT = b"1"
+_FORMAT = b"2"
 """Version of the pickles. A cached one is reused for equal objects, so a change of `pickling.py` must raise this."""
 _CHUNK_SIZE = 2**24
 """Number of a tensor's values that are copied at once. A view, such as of sliding windows, may exceed the memory."""

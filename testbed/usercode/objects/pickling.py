@@ -36,6 +36,10 @@ class ObjectPickler(cloudpickle.Pickler):  # type: ignore[misc]
         self.modules: set[str] = set()
         self.parameters: dict[int, Any] = {}
         """The trainable tensors, by ID."""
+        self.has_arrays = False
+        """Whether a tensor or a NumPy array was met."""
+        self.has_weights = False
+        """Whether a parameter, even a frozen one, or another trainable tensor was met."""
         self._is_exported = is_exported
         self._hook_tables: set[int] = set()
         self._hook_keys: dict[int, int] = {}
@@ -56,6 +60,7 @@ class ObjectPickler(cloudpickle.Pickler):  # type: ignore[misc]
             return operator.getitem, ([value.resolve()], 0)
         if isinstance(value, _CachedFunction) and value.__module__ == "__main__":
             raise pickle.PicklingError("a cached function is pickled only by name")
+        self.has_arrays |= isinstance(value, np.ndarray)
         if _maps_whole_file(value):
             # The file may exceed the memory. Writes stay private, because all runs share it.
             order = "F" if value.flags.fnc else "C"
@@ -68,6 +73,8 @@ class ObjectPickler(cloudpickle.Pickler):  # type: ignore[misc]
     def _reduce_torch_object(self, value: Any) -> Any:
         """Return the reduction of one of PyTorch's objects, or None if its own is right."""
         if isinstance(value, torch.Tensor):
+            self.has_arrays = True
+            self.has_weights |= value.requires_grad or isinstance(value, torch.nn.Parameter)
             if value.requires_grad:
                 self.parameters[id(value)] = value
             if value._backward_hooks or value._post_accumulate_grad_hooks:  # no public name reveals them
