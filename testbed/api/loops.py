@@ -1,10 +1,9 @@
 """The calls with which an algorithm trains a PyTorch module in its own loop."""
 
 from collections.abc import AsyncIterator, Iterable
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
-if TYPE_CHECKING:
-    import torch
+lazy import torch
 
 
 class Loops(Protocol):

@@ -6,6 +6,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+from testbed.paths import EXPERIMENTS
 from testbed.runner.loading import read_document
 from testbed.runner.tuner.tuning import list_trials
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
@@ -218,6 +219,11 @@ CASES: dict[str, Case] = {
     "horizon.last_round": {"horizon": {"time": None, "samples": 500}, **use_algorithm("fedprox", local_steps=3)},
     "model.cuts.tied": {"workload": {"model": "./custom.py:tied"}} | use_algorithm("splitfed", shared_server=True),
     "model.custom.frozen": use_model("./custom.py:frozen_norm", "./custom.py:images"),
+    "model.custom.loop": {
+        "workload": {"data": "./custom.py:images", "model": "./custom.py:frozen_norm", "lr_cosine": 1000, "clip": 1},
+        "algorithms": [{"use": str(EXPERIMENTS / "loops" / "moon.py"), "local_steps": 3}],
+    },
+    "dataset.custom.sampler": {"workload": {"data": "./custom.py:weighted", "model": "softmax"}},
     "dataset.custom.one_hot": {"workload": {"data": "./custom.py:one_hot", "model": "softmax"}},
     "dataset.custom.table": {"workload": {"data": {"files": "./table.csv", "label": "ill"}, "model": "softmax"}},
     "dataset.custom.target": {

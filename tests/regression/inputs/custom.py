@@ -57,6 +57,15 @@ def with_validation():
     return {key: TensorDataset(inputs[part], labels[part]) for key, part in rows.items()}
 
 
+def weighted():
+    import torch
+    from torch.utils.data import DataLoader, TensorDataset, WeightedRandomSampler
+
+    inputs, labels, test_inputs, test_labels = map(torch.from_numpy, images().values())
+    train = DataLoader(TensorDataset(inputs / 255, labels), sampler=WeightedRandomSampler(labels + 1, len(labels)))
+    return {"train": train, "test": TensorDataset(test_inputs / 255, test_labels)}
+
+
 def frozen_norm(data):
     from torch import nn
 
