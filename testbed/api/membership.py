@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
-from testbed.api.datatypes import MembershipEvent, Vector
+from testbed.api.datatypes import MembershipEvent
 
 
 class Membership(Protocol):
@@ -54,11 +54,11 @@ class Membership(Protocol):
             The peers from which nothing arrived, or None at once if the run has no silent or paused hosts.
         """
 
-    async def join(self, get_model: Callable[[], Vector]) -> Vector:
+    async def join[T](self, get_model: Callable[[], T]) -> T:
         """Return the model from which a worker of a decentralised algorithm starts.
 
         This is the initial model, unless the worker has restarted. It then fetches the model of the nearest live peer
-        that has one.
+        that has one. In a PyTorch loop, the initial model is a result of `get_trained_state`.
 
         Args:
             get_model: Callback that returns this worker's current model, for peers that restart later.

@@ -108,7 +108,7 @@ class LoopsMixin(StagesMixin):
         """Return the vector that is evaluated for a model of any kind."""
         if self.isolation is None or is_vector(model):
             self.snapshots.check_model(model)
-        return model if self.isolation is None else self._modules.to_vector(model)  # type: ignore[no-any-return]
+        return model if self.isolation is None else self._modules.to_vector(model)
 
     def _to_submitted_average(self, average: Any) -> Any:
         """Apply `_to_submitted` to the argument `average` of `snapshot`."""

@@ -130,10 +130,8 @@ class CollectivesMixin:
         payload_bytes: int | None = None,
     ) -> Coroutine[Any, Any, Vector]:
         if not is_vector(part):
-            operation = partial(
-                self._gather_parts, group, tag, pack_tensors(part)[0], payload_bytes, self._lr.propose()
-            )
-            return _apply(_unpack_all, self._execute(operation, tag, deadline))
+            gather = partial(self._gather_parts, group, tag, pack_tensors(part)[0], payload_bytes, self._lr.propose())
+            return _apply(_unpack_all, self._execute(gather, tag, deadline))
         operation = partial(self._all_gather, group, tag, part.copy(), payload_bytes, self._lr.propose())
         return self._execute(operation, tag, deadline)
 

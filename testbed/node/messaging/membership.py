@@ -106,7 +106,7 @@ class MembershipMixin(PointToPointMixin):
         await asyncio.sleep(max([timeout, *(3 * self._participants.get_rtt(self.name, peer) for peer in live)]))
         return [peer for peer in peers if is_active and self._detector.is_silent(peer, start)]
 
-    async def join(self, get_model: Callable[[], Vector]) -> Vector:
+    async def join(self, get_model: Callable[[], Any]) -> Any:
         model = self._get_first_model()
         for peer in self._participants.sort_by_rtt(self.name, self.peers) if self.restarted else ():
             with suppress(PeerLostError):
