@@ -66,7 +66,7 @@ class TorchOptimiser(Optimiser):
         if self._workload.traits.is_stateless:
             return np.empty(0, np.float32), self.steps
         state = self._pack()
-        if len(state) and not state[-1]:  # see `Packer.pack`
+        if len(state) and state[-1] < 127.5:  # the top bit of the last byte; see `packing`
             problem = "get_state needs momentum or Adam's moments, but this optimiser has another state"
             loop = "set uses_torch = True, and read node.build_optimiser(model).state by name"
             raise ComputeError(f"{problem}; to copy it, call pack_state; to change it, {loop}")

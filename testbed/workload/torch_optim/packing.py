@@ -1,9 +1,9 @@
 """The state of PyTorch optimisers as one float32 vector, for shared memory and for messages.
 
 The vector holds the tensors, then a pickle of everything else with one byte in each value, then that pickle's checksum
-and length. The last value is 1 if the tensors start with momentum or Adam's moments, each in the layout of the model,
-as those of a built-in optimiser do. Unpacked tensors are views of the vector, so a step that updates them in place
-copies nothing. An average of such vectors is the average of their float32 tensors, as long as their pickles are equal.
+and length. The length's top bit is set if the tensors start with momentum or Adam's moments, each in the layout of the
+model, as those of a built-in optimiser do. Unpacked tensors are views of the vector, so a step that updates them in
+place copies nothing. An average of such vectors is the average of their float32 tensors, if their pickles are equal.
 
 A state may come from another machine, so unpickling can create only containers and the optimisers' own classes.
 """
@@ -28,7 +28,8 @@ from torch.optim import Optimizer
 from testbed.api import Vector
 from testbed.usercode.errors import UserCodeError
 
-_TRAILER = struct.Struct("<II?")
+_TRAILER = struct.Struct("<II")
+_HAS_MOMENTS = 2**31
 _MOMENTS = (("exp_avg", "exp_avg_sq"), ("momentum_buffer",), ("exp_avg",))
 _CONTAINERS = (
     dict, list, set, tuple, range, slice, int, float, complex, torch.Size, torch.device,
@@ -98,7 +99,7 @@ class Packer:
         except (pickle.PicklingError, TypeError) as error:
             raise UserCodeError(f"the optimiser's state cannot be stored ({error}); keep it in tensors") from error
         pickled = file.getvalue()
-        data = pickled + _TRAILER.pack(zlib.crc32(pickled), len(pickled), bool(moments))
+        data = pickled + _TRAILER.pack(zlib.crc32(pickled), len(pickled) + _HAS_MOMENTS * bool(moments))
         size = pickler.size + len(data)
         if memory is None:
             memory = np.zeros(size, np.float32)
@@ -127,7 +128,8 @@ class Packer:
         Raises:
             UserCodeError: If the vector is no such state.
         """
-        checksum, length, _ = _TRAILER.unpack(_to_bytes(vector[-_TRAILER.size :]).rjust(_TRAILER.size))
+        checksum, length = _TRAILER.unpack(_to_bytes(vector[-_TRAILER.size :]).rjust(_TRAILER.size))
+        length %= _HAS_MOMENTS
         data = _to_bytes(vector[-_TRAILER.size - length : -_TRAILER.size])
         if not data or zlib.crc32(data) != checksum:
             problem = "the state of a PyTorch optimiser was altered"
