@@ -138,7 +138,7 @@ def _copy_attributes(source: type, target: type) -> None:
     """Copy a class's data, which its body may have drawn at random."""
     target.__module__ = source.__module__
     if "__firstlineno__" in vars(source):  # setting the module has deleted it
-        target.__firstlineno__ = source.__firstlineno__
+        target.__firstlineno__ = source.__firstlineno__  # type: ignore[attr-defined]
     if not issubclass(source, Enum):
         for name, value in vars(source).items():
             is_data = not (callable(value) or hasattr(value, "__get__"))
