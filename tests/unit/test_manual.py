@@ -14,6 +14,7 @@ from markdown.extensions.toc import slugify
 
 from testbed.api import Node
 from testbed.cli import app
+from testbed.commands.templates.generate import create_algorithm
 from testbed.node.algorithm_info import describe_algorithms
 from testbed.record.tables import TABLES
 from testbed.runner.loading import read_experiment
@@ -60,6 +61,8 @@ def test_yaml_example_is_valid(block: Block, text: str, tmp_path: Path) -> None:
     if (tmp_path / "make_data.py").is_file():  # the examples read the files that it writes
         with chdir(tmp_path):
             runpy.run_path("make_data.py")
+    for name in re.findall(r"^testbed new algorithm (\w+) --template pytorch", block.page.read_text(), re.MULTILINE):
+        create_algorithm(name, tmp_path, uses_torch=True)
     (tmp_path / "Abilene.gml").write_text(GRAPH)
     keys = yaml.safe_load(text)
     file = tmp_path / "example.yaml"
