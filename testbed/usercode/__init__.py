@@ -9,4 +9,5 @@ monitor's log into the stored manifest.
 confinement/  namespaces and overlays for user code outside a run
 inputs/       the variables and directories that it reads
 objects/      the tensors, datasets and modules of a notebook
+sharing/      the classes that several of its files define
 """

@@ -1,4 +1,4 @@
-"""The choice of the globals that an exported file shares with the others; see `testbed.usercode.sharing`."""
+"""The choice of the globals that an exported file shares with the others; see `classes.py`."""
 
 import ast
 import hashlib
@@ -8,7 +8,7 @@ from functools import cache
 from typing import Any
 
 from testbed.api import Algorithm
-from testbed.usercode.sharing import SharedKind
+from testbed.usercode.sharing.classes import SharedKind
 
 
 @dataclass
