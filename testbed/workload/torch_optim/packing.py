@@ -75,7 +75,10 @@ class Packer:
 
     def _list_moments(self, optimisers: Sequence[Optimizer]) -> list[tuple[int, torch.Tensor | None]]:
         """Return the size and the tensor of each moment of each parameter, or nothing for another kind of state."""
-        states = {id(p): (p, state) for optimiser in optimisers for p, state in optimiser.state.items() if state}
+        items = (
+            item for optimiser in optimisers for item in getattr(optimiser, "state", {}).items()
+        )  # not a wrapper's
+        states = {id(p): (p, state) for p, state in items if state}
         names = [_name_full_tensors(*item) for item in states.values()]
         for moments in _MOMENTS if names else ():
             # Adam may keep a further tensor, as with AMSGrad. Beside one moment, it could be mistaken for the second.

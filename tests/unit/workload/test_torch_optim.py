@@ -264,7 +264,7 @@ def test_unused_tensors_stay_as_in_pytorch(project, workload, make):
     optimiser = make_optimiser(objective.workload, objective.tensors)
     model, _ = objective.train(objective.initial, 0, 0, 10, optimiser=optimiser)
     restored = make_optimiser(objective.workload, objective.tensors)
-    restored.set_state(*optimiser.get_state())
+    restored.set_state(*optimiser.pack_state())
     model, _ = objective.train(model, 0, 40, 10, optimiser=restored)
     np.testing.assert_allclose(model, train_plainly(objective, make, 20), atol=2e-6)
     if type(optimiser) is Optimiser and len(optimiser.skips):
@@ -301,7 +301,7 @@ def test_states_can_be_averaged(project):
     for rank in range(3):
         optimiser = make_optimiser(objective.workload, objective.tensors)
         objective.train(objective.initial, rank, 0, 1, optimiser=optimiser)
-        states.append(optimiser.get_state()[0])
+        states.append(optimiser.pack_state()[0])
     optimiser.set_state(np.mean(states, axis=0), 1)
     squares = np.mean([0.01 * objective.gradient(objective.initial, rank, 0)[0] ** 2 for rank in range(3)], axis=0)
     model = np.zeros_like(objective.initial)
@@ -327,7 +327,7 @@ def test_local_steps_stay_on_the_gpu(project, name):
     def train(objective):
         optimiser = make_optimiser(objective.workload, objective.tensors)
         model, _ = objective.train_over(Span(0), objective.initial, 0, 0, 1, 4, optimiser, 0.01)
-        optimiser.set_state(*optimiser.get_state())
+        optimiser.set_state(*optimiser.pack_state())
         return objective.train_over(Span(12), model, 0, 4, 30, 4, optimiser, 0.01)[0]
 
     on_cpu = make_objective(project, data="digits", model="./user.py:Sometimes", optimizer=name, clip=0.5)
