@@ -90,7 +90,8 @@ def test_report_of_old_results_masks_it_and_their_runs_are_reused(tmp_path):
     project = make_project(tmp_path)
     project.run()
     spec = project.root / "mine/seed=1/spec.yaml"
-    spec.write_text(re.sub(r"hidden:\w+:\w+", f"{KEY}1", spec.read_text()))
+    for name, value in (("api_key", f"{KEY}1"), ("database", f"host=db password={KEY}Database")):
+        spec.write_text(re.sub(rf"({name}: \W?)hidden:\w+:\w+", rf"\g<1>{value}", spec.read_text()))
     assert run_cli(tmp_path, "report", "results/x", "--paper").returncode == 0
     assert list_exposed(project.root) == [spec]
     assert "max_tokens 512" in (project.root / "report.html").read_text()
