@@ -104,5 +104,6 @@ NOT_TIMED = {
     "kernel build": "compiles Linux; see fresh_clone.py",
     "network measure": "probes other machines for a fixed time",
     "serve": "runs until it is stopped; its pages are timed",
+    "tb.open_objects": "is called by exported code",
     "tb.restore_global": "is called by exported code",
 }

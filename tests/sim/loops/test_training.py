@@ -249,6 +249,7 @@ def test_loss_accepts_mixed_labels():
 
 @pytest.mark.slow
 def test_late_buffer_of_a_lightning_module_is_refused_or_sent(tmp_path):
+    pytest.importorskip("pytorch_lightning")
     (tmp_path / "late.py").write_text(LATE)
     workload = {"data": "digits", "model": f"{tmp_path}/late.py:Late", "optimizer": "sgd"}
     sections = loop_project.make_sections(tmp_path, ["fedavg"])
