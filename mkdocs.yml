@@ -15,14 +15,13 @@ nav: # generated from docs/index.md by docs/generate_contents.py
     - "Check the answer": check-the-answer.md
     - "Measure your network": measuring.md
     - "Run on your own machines": real-hosts.md
-    - "Run a sweep on Slurm": slurm.md
+    - "Run on a cluster": clusters.md
     - "Bring your model": bring-a-model.md
     - "Fine-tune a pretrained model": fine-tuning.md
     - "Train ResNet-18 on CIFAR-10": resnet18.md
-    - "Choose a target or a deadline": targets.md
     - "Write an algorithm": write-an-algorithm.md
     - "Make training faster": what-if.md
-    - "Run torchrun, MPI or Flower": run-a-program.md
+    - "Run torchrun, MPI or Flower": programs.md
     - "Estimate days and cost": planning.md
     - "Use a Mininet script": mininet.md
     - "Run an SDN controller": controllers.md
@@ -35,7 +34,6 @@ nav: # generated from docs/index.md by docs/generate_contents.py
       - "Custom data and models": custom.md
       - "Optimisers and schedules": optimisers.md
       - "Sweeps and tuning": sweeps.md
-      - "External programs": programs.md
       - "NCCL collectives": collectives.md
     - Algorithms:
       - "Built-in algorithms": algorithms.md
@@ -49,14 +47,12 @@ nav: # generated from docs/index.md by docs/generate_contents.py
       - "Commands": commands.md
       - "Python and notebooks": python.md
       - "API": api.md
-      - "Clusters": clusters.md
       - "Network tools": network-tools.md
+      - "Repeated runs": reruns.md
       - "Compatibility": compatibility.md
     - Output:
       - "Results and figures": results.md
-      - "Warnings": warnings.md
       - "Bottlenecks": bottlenecks.md
-      - "Duration and cost": cost.md
       - "Energy": energy.md
     - Design:
       - "Engines": engines.md
