@@ -18,7 +18,6 @@ nav: # generated from docs/index.md by docs/generate_contents.py
     - "Run on a cluster": clusters.md
     - "Bring your model": bring-a-model.md
     - "Fine-tune a pretrained model": fine-tuning.md
-    - "Train ResNet-18 on CIFAR-10": resnet18.md
     - "Write an algorithm": write-an-algorithm.md
     - "Make training faster": what-if.md
     - "Run torchrun, MPI or Flower": programs.md

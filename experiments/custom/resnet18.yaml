@@ -2,7 +2,7 @@
 #
 #   testbed data get cifar10
 #
-# Without a GPU, each algorithm takes days. Read docs/resnet18.md first, which starts with a short trial.
+# Without a GPU, each algorithm takes days. Read docs/transfer.md#resnet-18 first, which starts with a short trial.
 
 network: aws4-measured    # eight workers in four regions, links of 344 to 1,050 Mbit/s
 

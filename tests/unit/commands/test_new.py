@@ -167,7 +167,7 @@ def test_new_experiment_names_every_written_file(template: str, tmp_path: Path) 
     named = {tmp_path / line.removeprefix("wrote ") for line in output.splitlines() if line.startswith("wrote ")}
     assert named == {path for path in tmp_path.rglob("*") if path.is_file()}
     assert "fast" not in output
-    assert ("docs/resnet18.md" in output) == (template == "resnet18")
+    assert ("docs/transfer.md#resnet-18" in output) == (template == "resnet18")
     assert ("testbed data get cifar10" in output) == (tmp_path / "augmented_cifar.py").exists()
 
 

@@ -61,7 +61,7 @@ def allocate(start):
 
 
 def test_estimate_covers_the_measured_peak_of_netmax():
-    assert 4.4e9 < estimate_sim_run(RESNET) < 1.3 * 4.4e9  # docs/resnet18.md
+    assert 4.4e9 < estimate_sim_run(RESNET) < 1.3 * 4.4e9  # benchmarks/README.md
 
 
 def test_laptop_simulates_large_models_in_turn(set_machine, allocate, caplog):
