@@ -41,15 +41,25 @@ KNOWN_TOKEN = re.compile(
 _ALWAYS_SECRET = re.compile(r"TOKEN|BEARER|JWT|PWD", re.IGNORECASE)
 _PLAIN_WORDS = re.compile(r"[A-Z]?[a-z]{0,15}\d{0,2}([_./ ][a-z]{0,15}\d{0,2})*")
 """A word, a column's name or a path, as in `key="val_loss"`."""
-_PLACEHOLDER = re.compile(r"""<[^<>]*>|\[\w*\]|\{[^{}]*\}|\$\{?\w+\}?|%\w|\W*|["']?( ?\+ .*|\+.*\+["']?|, .*)""")
+_PLACEHOLDER = re.compile(r"""<[^<>]*>|\[\w*\]|\{[^{}]*\}|%\w|\W*|["']?( ?\+ .*|\+.*\+["']?|, .*)""")
 """A tokeniser's special token, or text that stands for a value from elsewhere, such as `" + password + "`."""
+_REFERENCE = re.compile(
+    r"""\$(
+        \{\w+\} | \w{1,3}
+        | [A-Z]+\d? | [A-Z\d]*_[A-Z\d_]*                # the usual name of an environment variable
+        | (db)?(password|passwd|pass|secret|token) | [a-z_]+_(password|passwd|pass|pwd?|token|key)
+    )""",
+    re.VERBOSE,
+)
+"""A variable in a shell script or a template. Other text after a `$` may be a password."""
 _FIELD = re.compile(
-    r"""(?:(?<![^\s;,"'])|(?<=\\n))
+    r"""(?:(?P<in_list>(?<=;))|(?<![^\s,"'])|(?<=\\n))
     (?P<name>[\w.]{0,40}(?:password|passwd|pwd|passphrase|secret|token|(?:account|access|api)_?key)|pass)
     (?P<equals>[ ]*=(?!=)[ ]*)
     (?P<value>
         '(?:[^'\\\n]|\\.)*' | \\?"[^"\n]*" | \{(?:[^}\n]|\}\})*\}     # quoted as in libpq, ADO.NET or ODBC
         | [^;="'\n$<]+(?=;)                                         # a semicolon ends it, so it may have spaces
+        | (?(in_list)[^;="'\n<]+(?=;)|(?!))                         # and a `$`, unless it may start a command
         | (?:[^\s;"'\\]|\\[^\sn"']|(?<!=)["'](?=\w))+
     )""",
     re.IGNORECASE | re.VERBOSE,
@@ -100,10 +110,20 @@ def is_secret_setting(name: str, value: str) -> bool:
     return _is_secret_value(name, value)
 
 
+def is_reference(value: str, text: str = "") -> bool:
+    """Return whether a value refers to a variable: by its form, as `$DB_PASSWORD` does, or because `text` sets it."""
+    if _REFERENCE.fullmatch(value):
+        return True
+    name = value.removeprefix("$")
+    if name == value or not name.isidentifier():
+        return False
+    return bool(re.search(rf"\b{name} *=|\b(for|read( -\w+)*) {name}\b", text))
+
+
 def _is_secret_value(name: str, value: str) -> bool:
     if name.upper() == "PWD" and not value.startswith(("/", ".", "~")):  # ODBC's password, and not a directory
         name = "password"
-    if _PLACEHOLDER.fullmatch(value) or not _suggests_credential(name, value):
+    if _PLACEHOLDER.fullmatch(value) or is_reference(value) or not _suggests_credential(name, value):
         return False
     if _PASSWORD.search(_split_words(name)):
         return not _QUANTITY.fullmatch(value) or "SECRET" not in name.upper()
@@ -128,7 +148,7 @@ def find_passwords(text: str, *, is_formatted: bool = False) -> list[tuple[int, 
 
 def _is_template(match: re.Match[str], is_formatted: bool) -> bool:
     value = _unquote(match["value"])
-    if is_formatted and value.startswith("{"):
+    if is_reference(value, match.string) or (is_formatted and value.startswith("{")):
         return True
     is_odbc = ";" in match.string[max(0, match.start() - 2) : match.end() + 1]
     return bool(_TEMPLATE.fullmatch(value)) and not (is_odbc and _BRACED_PASSWORD.fullmatch(value))

@@ -5,7 +5,15 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from testbed.usercode.credentials import KNOWN_TOKEN, MASK, find_passwords, is_secret_setting, mask_passwords, mask_text
+from testbed.usercode.credentials import (
+    KNOWN_TOKEN,
+    MASK,
+    find_passwords,
+    is_reference,
+    is_secret_setting,
+    mask_passwords,
+    mask_text,
+)
 
 MAX_MASKED_BYTES = 20_000_000
 """Size up to which a file that a run wrote is searched for credentials."""
@@ -33,13 +41,14 @@ _LOGIN_NAME = re.compile(r"login|\w*auth|creds", re.IGNORECASE)
 _TEXT = re.compile(rf"{_STRING}|#[^\n]*|://[^\s\"']+", re.DOTALL)
 """A literal, a comment or a URL in a message. Elsewhere in Python, `password=x` is an argument."""
 _F_STRING = re.compile("r?f", re.IGNORECASE)
-_CURL_PASSWORD = re.compile(r"""(\bcurl\b.{0,200}? (?:-u|--user)[ =]["']?[^\s:"']+:)[^\s"'{$\\][^\s"'\\]*""")
+_CURL_PASSWORD = re.compile(r"""\bcurl\b.{0,200}? (?:-u|--user)[ =]["']?[^\s:"']+:(?P<value>[^\s"'{\\][^\s"'\\]*)""")
 _SHELL_WORDS = re.compile(
     r"(?<![\w-])(?P<name>--[\w-]+(?=[ =])|[A-Z][A-Z0-9_]*(?==))[ =]"
-    r"""(?P<value>["']?[^\s"'$`;&|<>(){}\\-][^\s"'`;&|<>()\\]*)"""
+    r"""(?P<value>(?:'\$|["']?[^\s"'$`;&|<>(){}\\-])[^\s"'`;&|<>()\\]*)"""
 )
 _VARIABLE_NAME = re.compile(r"[A-Z]+(_[A-Z]+)+")
-_URL_PASSWORD = re.compile(r"""(://[^/\s:@"']*:)[^/\s"'{$][^/\s"']*(?=@)|(https?://)[^/\s:@?#"'{$]+(?=@)""")
+_URL_PASSWORD = re.compile(r"""://[^/\s:@"']*:(?P<value>[^/\s"'{][^/\s"']*)(?=@)""")
+_URL_TOKEN = re.compile(r"""https?://(?P<value>[^/\s:@?#"'{$]+)(?=@)""")
 
 
 def read_masked_source(file: Path) -> bytes:
@@ -72,8 +81,8 @@ def mask_files(files: Iterable[Path], values: Collection[str]) -> None:
 def mask_literals(text: str, *, has_commands: bool = False) -> str:
     """Mask the credentials in code, or in a traceback that quotes it. With `has_commands`, they need no quotes."""
     text = KNOWN_TOKEN.sub(MASK, text)
-    text = _URL_PASSWORD.sub(lambda match: (match[1] or match[2]) + MASK, text)
-    text = _CURL_PASSWORD.sub(rf"\1{MASK}", text)
+    for pattern in (_URL_PASSWORD, _URL_TOKEN, _CURL_PASSWORD):
+        text = pattern.sub(_mask_login, text)
     for pattern in _NAMED_LITERALS:
         text = pattern.sub(_mask_literal, text)
     if has_commands:
@@ -82,11 +91,17 @@ def mask_literals(text: str, *, has_commands: bool = False) -> str:
     return _TEXT.sub(lambda match: mask_passwords(match[0], is_formatted=bool(_F_STRING.match(match[0]))), text)
 
 
+def _mask_login(match: re.Match[str]) -> str:
+    value = match["value"]
+    is_computed = value.startswith(("${", "$(")) or is_reference(value, match.string)
+    return match[0] if is_computed else _replace_value(match, MASK)
+
+
 def _mask_literal(match: re.Match[str]) -> str:
     name = "password" if _LOGIN_NAME.fullmatch(match["name"]) and "(" in match[0] else match["name"]
     parts = re.findall(_STRING, match["value"], re.DOTALL)
     value = "".join(part.lstrip("rRbBuUfF").strip("\"'") for part in parts)
-    is_computed = match["value"].startswith("f") and "{" in value
+    is_computed = (match["value"].startswith("f") and "{" in value) or is_reference(value, match.string)
     rest = mask_passwords(value) if len(parts) == 1 else value  # a later pass masks just the password in one literal
     if is_computed or MASK in value or _VARIABLE_NAME.fullmatch(value) or not is_secret_setting(name, rest):
         return match[0]

@@ -119,6 +119,46 @@ def test_rest_of_a_connection_string_stays_readable(tmp_path):
     assert read_masked_source(tmp_path / "data.py").decode() == template.format("<hidden>")
 
 
+@pytest.mark.parametrize("password", ["$ecret12", "$ecret", "$uperSecret", "$ECRET12", "$123456", "$secret12"])
+@pytest.mark.parametrize(
+    ("source", "has_commands"),
+    [
+        ('connect("Server=db;Password={};")', False),
+        ('connect("host=db password={} port=1")', False),
+        ('connect("postgresql://ana:{}@db/study")', False),
+        ('get("https://example.invalid/x?password={}")', False),
+        ('connect(password="{}")', False),
+        ('AUTH = ("ana", "{}")', False),
+        ("job --password '{}'", True),
+        ("curl -u 'ana:{}' https://example.invalid", True),
+    ],
+)
+def test_password_may_start_with_a_dollar_sign(source, has_commands, password):
+    assert mask_literals(source.format(password), has_commands=has_commands) == source.format("<hidden>")
+
+
+@pytest.mark.parametrize("password", ["$o secret", "pa$$ word"])
+def test_password_may_have_a_dollar_sign_and_a_space(password):
+    assert mask_literals(f'"Server=db;Password={password};APP=x"') == '"Server=db;Password=<hidden>;APP=x"'
+
+
+@pytest.mark.parametrize(
+    "variable", ["$DB_PASSWORD", "$S3_KEY", "$PW2", "${PW}", "${entered}", "$1", "$pw", "$password", "$db_pass"]
+)
+@pytest.mark.parametrize("has_commands", [False, True])
+def test_reference_to_a_variable_stays_readable(variable, has_commands):
+    source = (
+        f'run("Server=db;Password={variable};", "curl -u ana:{variable} ftp://ana:{variable}@db", key="{variable}")'
+    )
+    assert mask_literals(source, has_commands=has_commands) == source
+
+
+@pytest.mark.parametrize("start", ["entered=$1", "read -rs entered", "for entered in $ALL; do"])
+def test_variable_that_a_script_sets_stays_readable(start):
+    script = f'{start}\nPASSWORD="$entered"\npsql host=db password=$entered\ncurl -u ana:$entered ftp://a:$entered@db\n'
+    assert mask_literals(script, has_commands=True) == script
+
+
 def test_braces_of_odbc_are_no_template():
     assert mask_literals('connect("SERVER=db;PWD={madeupword};APP=x")') == 'connect("SERVER=db;PWD=<hidden>;APP=x")'
 
