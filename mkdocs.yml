@@ -60,7 +60,7 @@ nav: # generated from docs/index.md by docs/generate_contents.py
       - "Extending the testbed": extending.md
       - "Tests": testing.md
       - "Revisions": revisions.md
-      - "Set-up and wheels": packaging.md
+      - "Set-up in detail": packaging.md
   - Evidence:
     - "Fidelity": fidelity.md
     - "The default experiment": default-experiment.md

@@ -25,8 +25,8 @@ def test_guides_are_run() -> None:
     pages = set(re.findall(r"\(([\w-]+\.md)\)", guides))
     not_run = {"measuring.md", "real-hosts.md"}  # these need other machines
     not_run.add("check-the-answer.md")  # a checklist, without an example
-    not_run.add("slurm.md")  # test_slurm.py runs it
-    assert len(pages - not_run) == 10
+    not_run.add("clusters.md")  # test_slurm.py and test_cluster_recipe.py run it
+    assert len(pages - not_run) == 8
     assert pages - not_run <= {page.name for page in RUNNABLE_PAGES}
 
 

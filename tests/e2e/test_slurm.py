@@ -15,7 +15,7 @@ from tests.support.orphans import ROOT, wait_until
 from tests.support.private_slurm import find_missing_requirement, read_tables, start_slurm
 
 pytestmark = pytest.mark.timeout(1200)
-GUIDE = ROOT / "docs" / "slurm.md"
+GUIDE = ROOT / "docs" / "clusters.md"
 RUN = "python -m tests.support.without_report run x.yaml"
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, rtt: 40 ms}}

@@ -1,5 +1,9 @@
 """Seeded random scenarios, and the changes to them that must not alter a result.
 
+The names of hosts and the order of algorithms change nothing. Events after the end change nothing on `sim`. On
+`virtual`, they can shift a run by microseconds, because a later link change can make connections choose a larger window
+scale when they open. An unused link, or another order of links or hosts, may change as much as another seed.
+
 `INVARIANCE_SCENARIOS=200` or `INVARIANCE_SCENARIOS=200-300` selects other seeds than the sample that the tests use.
 """
 
