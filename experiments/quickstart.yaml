@@ -35,7 +35,7 @@ workload:
   partition: iid      # a uniform random split; or non-IID: {dirichlet: 0.1},
                       # {shards: 2}, {classes: 2}, {quantity: 1.5}, natural
   # optimizer: adamw  # or muon, rmsprop or another name in torch.optim
-  # payload: resnet18 # model size on the wire; `scale: 1/100` scales it and all bandwidths together
+  # payload: resnet18 # pad messages to the size of a larger model
 
 compute:
   step: 40 ms         # time per mini-batch at slowdown 1; or {base: 10 ms, sample: 1 ms}, p100/resnet-50, ...
