@@ -42,9 +42,19 @@ def select_caption_notes(caveats: Iterable[Caveat]) -> list[Caveat]:
     return [note for note in select_caveats(caveats, ["note"]) if get_kind(note.kind).is_captioned]
 
 
+def find_partial(caveats: Iterable[Caveat]) -> Caveat | None:
+    """Return the note that marks a comparison as partial, if any."""
+    return next((caveat for caveat in caveats if caveat.kind == PARTIAL), None)
+
+
 def format_partial_note(caveats: Iterable[Caveat]) -> str:
     """Return the sentence that marks a comparison as partial and says how to restore the whole, or else ""."""
-    return next((f"{caveat}." for caveat in caveats if caveat.kind == PARTIAL), "")
+    return f"{note}." if (note := find_partial(caveats)) else ""
+
+
+def mark_partial(answer: str, caveats: Iterable[Caveat]) -> str:
+    """Put the count of the compared runs before an answer, if it is partial."""
+    return f"{note.text}. {answer}" if (note := find_partial(caveats)) else answer
 
 
 def is_repeated(caveat: Caveat, others: Iterable[Caveat]) -> bool:

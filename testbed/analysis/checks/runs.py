@@ -21,7 +21,8 @@ from testbed.analysis.measures.validity.delivery import (
 from testbed.analysis.quantities import format_duration
 from testbed.analysis.text.failures import describe_incidents
 from testbed.listing import format_count, join_truncated
-from testbed.record.caveat import NOTE_PREFIX, Caveat, decode_caveat, sort_caveats
+from testbed.record.caveat import NOTE_PREFIX, Caveat, decode_caveat, find_partial, sort_caveats
+from testbed.record.completeness import Scope, check_loaded
 from testbed.record.provenance.cpu_types import UNIFORM_ACTION, describe_cpu_types
 from testbed.record.results import Results
 from testbed.record.tables import MEAN
@@ -38,6 +39,8 @@ def check_runs(comparison: Checked) -> Iterator[Caveat]:
     """Find runs that did not finish, were degraded, have no evaluation or used different code."""
     results = comparison.results
     yield from _check_excluded(comparison)
+    if not find_partial(results.settings_caveats):  # a loader that knows the whole experiment has already counted
+        yield from check_loaded([results], Scope())
     yield from _check_evaluated(comparison)
     degraded = results.done["algorithm"][results.done["degraded"].astype(bool)]
     yield from describe_degraded(describe_degraded_runs(results), degraded)

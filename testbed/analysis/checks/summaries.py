@@ -1,6 +1,6 @@
 """The caveats of a whole sweep, which are derived from the summaries of its configurations."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain
 from operator import attrgetter
@@ -16,22 +16,28 @@ from testbed.analysis.checks.runs import describe_degraded
 from testbed.analysis.measures.summary import Summary
 from testbed.listing import format_count
 from testbed.record.annotations.scale_error import find_scale_caveats
-from testbed.record.caveat import Caveat, is_repeated, select_caveats, sort_caveats
+from testbed.record.caveat import Caveat, find_partial, is_repeated, select_caveats, sort_caveats
 from testbed.record.caveat_kinds import Merge, get_kind
 
 
 def merge_caveats(
-    configs: Sequence[tuple[Mapping[str, str], Summary]], goal: str, own: Iterable[Caveat] = ()
+    configs: Sequence[tuple[Mapping[str, str], Summary]], goal: str, own: Sequence[Caveat] = ()
 ) -> tuple[Caveat, ...]:
     """Combine the caveats of a sweep's configurations with its `own`. One that is not common to all names its scope."""
     if len(configs) == 1:
         _, summary = configs[0]
-        return sort_caveats([*summary.caveats, *own])
+        return sort_caveats(add_sweep_caveats(summary, own))
     merged = merge_similar([(values, summary.caveats) for values, summary in configs])
     merged += _merge_degraded(configs)
     merged += _merge_scale_errors(configs)
     merged += _merge_controls(configs, goal)
     return sort_caveats([*merged, *own])
+
+
+def add_sweep_caveats(summary: Summary, own: Sequence[Caveat]) -> list[Caveat]:
+    """Return the caveats of a configuration and those of its sweep, whose count of runs replaces the other."""
+    replaced = find_partial(summary.caveats) if find_partial(own) else None
+    return [*(caveat for caveat in summary.caveats if caveat != replaced), *own]
 
 
 def merge_similar(configs: Sequence[tuple[Mapping[str, str], Sequence[Caveat]]]) -> list[Caveat]:

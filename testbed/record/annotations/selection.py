@@ -1,6 +1,6 @@
-"""The stored runs that outputs leave out, in the `selection.json` of an experiment or a configuration.
+"""The runs that outputs expect or leave out, in the `selection.json` of an experiment or a configuration.
 
-A run is selected unless this file lists it, so a directory without the file has all its runs selected.
+A run is selected unless this file omits it, so a directory without the file has all its runs selected.
 """
 
 from collections.abc import Iterable
@@ -40,11 +40,23 @@ class Selection:
     """In the top directory, the digests of the file that made the selection; empty if there was no file."""
     files: dict[str, FileSelection] | None = field(default=None, metadata={"omit_default": True})
     """In the top directory, each file that has selected runs, by its relative path."""
+    planned: dict[str, tuple[int, ...]] | None = field(default=None, metadata={"omit_default": True})
+    """Seeds by label that the latest command was to run. They are reported as missing until they have finished."""
+    listed: tuple[str, ...] = field(default=(), metadata={"omit_default": True})
+    """The relative directories of the file's runs, including those that `--only` or `--set` has left out.
+
+    The top directory has those of the configurations that have no directory.
+    """
 
     @property
     def omitted_runs(self) -> set[tuple[str, int]]:
         """The label and seed of each omitted run."""
         return {(label, seed) for label, seeds in self.omitted.items() for seed in seeds}
+
+    @property
+    def planned_runs(self) -> set[tuple[str, int]]:
+        """The label and seed of each planned run."""
+        return {(label, seed) for label, seeds in (self.planned or {}).items() for seed in seeds}
 
 
 def write_selection(directory: Path, selection: Selection) -> None:
@@ -64,6 +76,11 @@ def read_selection(directory: Path) -> Selection:
 def list_config_dirs(root: Path) -> list[Path]:
     """Return the directories of the stored configurations of a sweep."""
     return [path for path in sorted(root.glob("*=*")) if any(path.glob("*/seed=*"))]
+
+
+def list_planned_dirs(root: Path) -> list[Path]:
+    """Return the directories of a sweep's configurations, including those in which no run has started."""
+    return sorted({*list_config_dirs(root), *(path.parent for path in root.glob(f"*=*/{FILE}"))})
 
 
 def describe_omitted(root: Path, compared: Iterable[Path | str]) -> tuple[Caveat, ...]:

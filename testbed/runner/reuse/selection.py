@@ -20,6 +20,7 @@ from testbed.record.annotations.selection import (
     FileSelection,
     Selection,
     list_config_dirs,
+    list_planned_dirs,
     read_selection,
     write_selection,
 )
@@ -30,6 +31,7 @@ from testbed.runner.loading import match_stored_axes, read_experiment
 from testbed.runner.reuse.finished_runs import list_expected_runs
 from testbed.runner.reuse.staleness import is_up_to_date
 from testbed.runner.stored_settings import compare_runs
+from testbed.runner.tuner.tuning import assume_finalists
 from testbed.usercode.credentials import are_different
 
 if TYPE_CHECKING:
@@ -59,18 +61,35 @@ def find_accumulated(sweep: Sweep, results: Path) -> dict[Path, Keys]:
     return _find_other_runs(sweep, results)
 
 
-def count_other_runs(sweep: Sweep, results: Path) -> int:
-    """Count the finished runs that are selected besides a command's own, or return 0 if they cannot all be compared."""
+def list_other_runs(sweep: Sweep, results: Path) -> set[Path] | None:
+    """Return the finished runs that are selected besides a command's own, or None if they cannot all be compared."""
     configs = _locate_configs(sweep, results)
-    count = 0
+    runs: set[Path] = set()
     for path, keys in _find_other_runs(sweep, results).items():
         finished = {key for key in keys if _get_run_dir(path, *key).done}
         if finished and path in configs:
             changes = compare_runs(configs[path].experiment, results)
             if any(changes.get(_get_run_dir(path, *key).path) for key in finished):
-                return 0
-        count += len(finished)
-    return count
+                return None
+        runs.update(_get_run_dir(path, *key).path for key in finished)
+    return runs
+
+
+def list_whole_runs(sweep: Sweep, results: Path) -> set[Path]:
+    """Return the directories of the runs that a command would have without `--only`."""
+    runs = {path: _get_keys(config) for path, config in _locate_configs(sweep, results).items()}
+    whole = _locate_configs(assume_finalists(sweep.whole), results) if sweep.whole else {}
+    for path, config in whole.items():
+        experiment = config.experiment
+        keys = _get_keys(config)
+        if experiment.stopping_rule or (experiment.tune and experiment.tune.finalists):
+            # The file does not say which runs these will have, so only the number of absent algorithms counts.
+            present = {label for label, _ in find_selected_keys(path) | runs.get(path, set())}
+            absent = [entry.label for entry in experiment.algorithms if entry.label not in present]
+            num_absent = max(0, len(experiment.algorithms) - len(present))
+            keys = {(label, seed) for label, seed in keys if label in absent[:num_absent]} | find_selected_keys(path)
+        runs.setdefault(path, set()).update(keys)
+    return {_get_run_dir(path, *key).path for path, keys in runs.items() for key in keys}
 
 
 def record_selection(sweep: Sweep, results: Path, is_edited: bool, pending: Collection[RunSpec] = ()) -> None:
@@ -84,7 +103,7 @@ def record_selection(sweep: Sweep, results: Path, is_edited: bool, pending: Coll
     """
     root = results / sweep.name
     configs = _locate_configs(sweep, results)
-    directories = dict.fromkeys([*configs, *list_config_dirs(root), root])
+    directories = dict.fromkeys([*configs, *list_planned_dirs(root), root])
     if not is_edited and not _is_recorded(root):
         # Earlier versions did not record whether a run was accumulated, or removed from the file.
         has_others = any(find_run_keys(path) - _get_keys(configs.get(path)) for path in directories)
@@ -102,13 +121,14 @@ def record_selection(sweep: Sweep, results: Path, is_edited: bool, pending: Coll
         own_runs.update(own.runs)
     if sweep.source:
         others = _drop_outdated(others, pending, results)
+    listed = _assign_listed(sweep, results, directories, is_edited)
     with skip_if_read_only():
         num_deselected = 0
         for path in directories:
             selection = _build_selection(path, configs.get(path), others.get(path, set()), sweep.is_whole_file)
             deselected = selection.omitted_runs - read_selection(path).omitted_runs
             num_deselected += sum(_get_run_dir(path, *key).done for key in deselected)
-            write_selection(path, selection)
+            write_selection(path, replace(selection, listed=tuple(listed[path])))
         selection = read_selection(root)
         sections = selection.sections or {}
         if sweep.source:
@@ -118,6 +138,22 @@ def record_selection(sweep: Sweep, results: Path, is_edited: bool, pending: Coll
         if num_deselected:
             runs = format_count(num_deselected, "stored run")
             log.info("The comparison now omits %s; testbed.load(%r, all_runs=True) compares all.", runs, str(root))
+
+
+def _assign_listed(
+    sweep: Sweep, results: Path, directories: Collection[Path], is_edited: bool
+) -> dict[Path, list[str]]:
+    """Return `Selection.listed` for each directory."""
+    runs = set()
+    if sweep.is_whole_file or sweep.only:
+        runs = list_whole_runs(sweep, results)
+    elif not is_edited:  # `--set` does not complete the file's experiment
+        runs = {path / name for path in directories for name in read_selection(path).listed}
+    listed: dict[Path, list[str]] = {path: [] for path in directories}
+    for run in sorted(runs):
+        directory = run.parents[1] if run.parents[1] in directories else results / sweep.name
+        listed[directory].append(os.path.relpath(run, directory))
+    return listed
 
 
 def _read_files(sweep: Sweep, results: Path) -> tuple[FileSelection | None, dict[str, FileSelection]]:
@@ -240,10 +276,8 @@ def _build_selection(path: Path, config: SweepConfig | None, others: Keys, is_co
     candidates = find_run_keys(path) | selection.omitted_runs
     if is_complete:
         candidates.update(product({label for label, _ in selected}, {seed for _, seed in selected}))
-    omitted: dict[str, tuple[int, ...]] = {}
-    for label, seed in sorted(candidates - selected):
-        omitted[label] = (*omitted.get(label, ()), seed)
-    selection = replace(selection, omitted=omitted)
+    omitted = _group_seeds(candidates - selected)
+    selection = replace(selection, omitted=omitted, planned=_group_seeds(_get_keys(config)) or None)
     if config is None:
         return selection
 
@@ -251,3 +285,10 @@ def _build_selection(path: Path, config: SweepConfig | None, others: Keys, is_co
     if others and not selection.has_fixed_seeds:
         has_fixed_seeds = False
     return replace(selection, has_fixed_seeds=has_fixed_seeds, axis_values=dict(config.values))
+
+
+def _group_seeds(keys: Keys) -> dict[str, tuple[int, ...]]:
+    seeds: dict[str, tuple[int, ...]] = {}
+    for label, seed in sorted(keys):
+        seeds[label] = (*seeds.get(label, ()), seed)
+    return seeds

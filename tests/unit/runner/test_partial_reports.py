@@ -1,12 +1,15 @@
 """Outputs that cover only a part of an experiment say so, and their command restores the whole."""
 
 import shlex
+from contextlib import contextmanager
 
 import pytest
 
+import testbed as tb
 from docs.generators.publishing import publish
 from testbed.record.caveat import format_partial_note
-from tests.support.cli import run_cli
+from testbed.runner.events import Listener
+from tests.support.cli import print_comparison, run_cli
 from tests.support.edited_project import Project
 from tests.support.web_server import read_loaded, serve_results
 
@@ -24,8 +27,8 @@ def get_command(comparison):
 @pytest.mark.parametrize(
     ("matrix", "only", "figure", "scope"),
     [
-        (None, "ssgd", "time_to_accuracy", "1 of 2 algorithms"),
-        pytest.param(MATRIX, "rtt=20 ms", "sweep", "1 of 2 configurations", marks=pytest.mark.exhaustive),
+        (None, "ssgd", "time_to_accuracy", "1 of 2 runs (1 of 2 algorithms)"),
+        pytest.param(MATRIX, "rtt=20 ms", "sweep", "2 of 4 runs (1 of 2 configurations)", marks=pytest.mark.exhaustive),
     ],
 )
 @pytest.mark.slow
@@ -33,16 +36,18 @@ def test_outputs_are_marked_until_their_command_restores_the_whole(tmp_path, mat
     project = Project(tmp_path, draws=True, matrix=matrix)
     comparison = project.run(only=[only])
     files = [project.root / "report.html", project.root / f"{figure}.txt"]
-    assert all(f"are partial, with {scope}" in file.read_text() for file in files)
+    assert all(f"Partial result, from {scope}" in file.read_text() for file in files)
     assert comparison.plot().subfigs[0].texts[0].get_text().startswith("Partial: ")
     with serve_results(project.root.parent) as url:
-        assert "Report (partial)" in read_loaded(url)
+        home = read_loaded(url)
+        assert "Report (partial)" in home and f"Partial result, from {scope}." in home
         page = read_loaded(f"{url}x/")
         assert "Partial report" in page and "Full report" not in page and "restores the whole" in page
 
         assert run_cli(tmp_path, *get_command(comparison)).returncode == 0
-        assert not any("are partial" in file.read_text() for file in files)
-        assert "Full report" in read_loaded(f"{url}x/")
+        assert not any("Partial result" in file.read_text() for file in files)
+        page = read_loaded(f"{url}x/")
+        assert "Full report" in page and "Partial" not in page
 
 
 @pytest.mark.slow
@@ -57,6 +62,89 @@ def test_only_what_leaves_out_comparable_runs_is_partial(tmp_path):
     assert "seeds=[1, 2]" in get_command(project.run("seeds=[1, 2]", only=["ssgd"]))
     assert not get_note(project.run())
     assert not get_note(project.run("seeds=[3]", "horizon.time=1 s"))
+
+
+class Interrupter(Listener):
+    """Presses Ctrl-C during the second run."""
+
+    def __init__(self):
+        self.states = []
+
+    @contextmanager
+    def running(self, batch):
+        yield self.update
+
+    def update(self, progress):
+        self.states.append(progress.state)
+        if "done" in self.states and progress.state == "training":
+            self.states.clear()
+            raise KeyboardInterrupt
+
+
+def interrupt(project, *settings):
+    with pytest.raises(KeyboardInterrupt) as caught:
+        project.run(*settings, listener=Interrupter())
+    return "\n".join(caught.value.__notes__)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("matrix", "count"),
+    [
+        pytest.param(None, "1 of 6 runs (1 of 2 algorithms)", marks=pytest.mark.exhaustive),
+        (MATRIX, "1 of 12 runs (1 of 2 algorithms, 1 of 2 configurations)"),
+    ],
+)
+def test_every_output_counts_runs_that_never_started(tmp_path, matrix, count):
+    project = Project(tmp_path, matrix=matrix, seeds=[1, 2, 3])
+    mark = f"Partial result, from {count}"
+    assert mark in interrupt(project)
+    assert tb.load(project.root).answer.startswith(f"{mark}. ")
+    assert tb.load(project.root, all_runs=True).answer.startswith(f"{mark}. ")
+    assert " ".join(print_comparison(tmp_path, "x.yaml").stdout.split()).startswith(f"{mark}. ")
+
+    assert run_cli(tmp_path, "report", "results/x", "--paper").returncode == 0
+    table = "sweep" if matrix else "comparison"
+    tables = [*project.root.glob(f"**/{table}.csv"), *project.root.glob(f"paper/{table}.*[dx]")]
+    assert len(tables) >= 3
+    for file in (project.root / "report.html", project.root / "paper" / "results.tex", *tables):
+        assert mark in " ".join(file.read_text().split()), file
+    with serve_results(project.root.parent) as url:
+        for path in ("", "x/"):  # the interrupted process is still alive, as in a notebook
+            page = read_loaded(url + path)
+            assert f"{mark}. " in page and "runs ended" not in page
+
+
+@pytest.mark.exhaustive
+def test_plan_follows_the_file(tmp_path):
+    project = Project(tmp_path, matrix=MATRIX, seeds=[1, 2])
+    interrupt(project)
+    assert "from 4 of 8 runs" in project.run("seeds=[1]").headline
+    assert "from 4 of 8 runs" in tb.load(project.root).answer
+
+    project.edit(matrix={"network.links.rtt": ["20 ms"]}, seeds=[1])
+    assert "Partial" not in project.run().headline + tb.load(project.root).answer
+    interrupt(project, "seeds=[1, 2, 3]")
+    assert "from 3 of 6 runs" in tb.load(project.root).answer
+    assert "Partial" not in project.run().headline + tb.load(project.root).answer
+
+
+@pytest.mark.exhaustive
+@pytest.mark.parametrize(
+    "sections",
+    [
+        {"seeds": {"auto": {"max_seeds": 6}}},
+        {"algorithms": ["fedavg", "ssgd", "asgd"], "tune": {"lr": [0.05, 0.1], "finalists": 2}},
+    ],
+)
+def test_runs_that_the_testbed_chooses_complete_an_experiment(tmp_path, sections):
+    project = Project(tmp_path, **sections)
+    assert "(1 of 2 algorithms)" in project.run(only=["ssgd"]).headline
+    assert "(1 of 2 algorithms)" in tb.load(project.root).answer
+    whole = project.run()
+    assert "Partial" not in whole.headline + tb.load(project.root).answer
+    assert "(1 of 2 algorithms)" in project.run(only=[whole.summary.ranked[0].algorithm]).headline
+    assert "Partial" not in tb.load(project.root).answer
 
 
 @pytest.mark.exhaustive

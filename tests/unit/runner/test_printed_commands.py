@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from testbed.runner.loading import read_experiment
-from testbed.runner.reporting.partial import describe_partial
+from testbed.runner.reporting.partial import find_scope
 from testbed.runner.run_command import RunCommand
 from tests.support.edited_project import Project
 
@@ -28,5 +28,5 @@ def test_note_in_a_report_names_no_installation(tmp_path: Path, monkeypatch: pyt
     program = tmp_path / "testbed"
     program.touch(0o755)
     monkeypatch.setattr(sys, "argv", [str(program)])
-    (note,) = describe_partial(read_experiment(Project(tmp_path).file, only=["ssgd"]), tmp_path / "results")
-    assert note.action.startswith('"testbed run ')
+    scope = find_scope(read_experiment(Project(tmp_path).file, only=["ssgd"]), tmp_path / "results")
+    assert scope.action.startswith('"testbed run ')

@@ -96,7 +96,7 @@ def test_counts_excluded_runs(tmp_path: Path) -> None:
     write_demo_results(tmp_path)
     RunDir(tmp_path / "demo/ssgd/seed=4").fail("out of memory")
     headline = format_headline(summarise(load_results(tmp_path, "demo")))
-    assert headline.endswith(" 2 of 8 runs failed or are missing.")
+    assert headline.startswith("Partial result, from 6 of 8 runs. FedAvg reaches 80% first")
 
 
 def test_no_finished_runs(tmp_path: Path) -> None:
@@ -105,7 +105,7 @@ def test_no_finished_runs(tmp_path: Path) -> None:
     directory.begin(run, {})
     directory.fail("out of memory")
     headline = format_headline(summarise(load_results(tmp_path, "demo")))
-    assert headline == "No run of demo has finished. 1 of 1 runs failed or are missing."
+    assert headline == "No run of demo has finished."
 
 
 def test_formats_finite_and_censored_times() -> None:
