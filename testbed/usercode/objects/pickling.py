@@ -49,7 +49,7 @@ class ObjectPickler(cloudpickle.Pickler):  # type: ignore[misc]
             return None
         if value not in self.definitions:
             self.definitions[value] = self._is_exported(value)
-        return value.__qualname__ if self.definitions[value] else None
+        return get_local_name(value) if self.definitions[value] else None
 
     def reducer_override(self, value: Any) -> Any:
         if isinstance(value, ModuleType):
@@ -106,6 +106,11 @@ class ObjectPickler(cloudpickle.Pickler):  # type: ignore[misc]
     def _renumber_hook(self, key: int) -> int:
         """Return a negative key. Each process numbers its hooks from 0, so a new hook would replace a pickled one."""
         return self._hook_keys.setdefault(key, -1 - len(self._hook_keys))
+
+
+def get_local_name(definition: Any) -> str:
+    """Return a definition's name in an exported file, which omits the functions around it."""
+    return str(definition.__qualname__).rpartition("<locals>.")[2]
 
 
 def _maps_whole_file(value: Any) -> bool:

@@ -3,6 +3,7 @@
 import subprocess
 import sys
 from pathlib import Path
+from textwrap import indent
 
 import pytest
 import torch
@@ -118,6 +119,55 @@ def test_batch_type_is_shared_after_a_restart_and_an_edit_of_the_algorithm(expor
     assert (before["data"], before["model"]) == (after["data"], after["model"])
     kind = get_kinds(after)[0]
     assert type(load_function(after["data"])()[0]) is kind is load_function(after["model"])()
+
+
+def define_in_function(code):
+    return f"def make(k=2):\n{indent(code, '    ')}\n    return Batch\nBatch = make()\n"
+
+
+@pytest.mark.parametrize(
+    "batch",
+    [
+        "@dataclasses.dataclass\nclass Batch:\n    x: int",
+        "@dataclasses.dataclass(frozen=True, slots=True)\nclass Batch:\n    x: int\n    def get(self): return k",
+        "from typing import NamedTuple\nclass Batch(NamedTuple):\n    x: torch.Tensor",
+        "Batch = collections.namedtuple('Batch', 'x')",
+        "class Base: ...\nclass Batch(Base):\n    def __init__(self, x): self.x = x",
+    ],
+)
+@pytest.mark.parametrize("rows", ["[Batch(1)]", "wrap(Batch)"])
+def test_batch_type_from_inside_a_function_is_shared(export, batch, rows):
+    code = f"""{define_in_function(batch)}
+def wrap(kind):
+    class Rows(Dataset):
+        def __getitem__(self, index): return kind(1)
+    return Rows()
+data = {rows}
+"""
+    before, after = export(code, "Batch"), export(code, "Batch, int")
+    assert before["data"] == after["data"]
+    row = load_function(after["data"])()[0]
+    assert (type(row), row.x) == (get_kinds(after)[0], 1)
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "x: int = k + 1\ndef get(self): return self.x",
+        "def get(self):\n    nonlocal k\n    k += 1\n    return k",
+        "class Part: ...\npart: object = dataclasses.field(default_factory=Part)\n"
+        "def get(self): return 3 * isinstance(self.part, self.Part)",
+    ],
+)
+def test_batch_type_that_needs_its_function_still_arrives(export, body):
+    code = define_in_function(f"@dataclasses.dataclass\nclass Batch:\n{indent(body, '    ')}")
+    assert load_function(export(code + "data = [Batch()]", "")["data"])()[0].get() == 3
+
+
+def test_batch_types_of_one_function_keep_their_own_variables(export):
+    code = define_in_function("@dataclasses.dataclass\nclass Batch:\n    def get(self): return k")
+    rows = load_function(export(code + "data = [Batch(), make(5)()]", "")["data"])()
+    assert [row.get() for row in rows] == [2, 5]
 
 
 @ORDERS
