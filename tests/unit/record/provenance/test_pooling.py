@@ -122,3 +122,12 @@ def test_arithmetic_of_an_entry_with_a_pytorch_optimiser_is_no_other_code(optimi
     old = FinishedRun(run, {"arithmetic": "avx2"}, 0)
     new = FinishedRun(other, {"arithmetic": "native avx512 on AuthenticAMD"}, 1)
     assert bool(diff_shared_code(old, new)) == is_reported
+
+
+@pytest.mark.parametrize(("old_is_loop", "is_reported"), [(False, False), (True, True)])
+def test_arithmetic_of_a_pytorch_loop_is_no_other_code(old_is_loop, is_reported):
+    run = make_run_spec("ssgd", 1)
+    loop = replace(run, algorithm=replace(run.algorithm, stored_traits={"uses_torch": True}))
+    old = FinishedRun(loop if old_is_loop else run, {"arithmetic": "avx2"}, 0)
+    new = FinishedRun(loop, {"arithmetic": "native avx512 on AuthenticAMD"}, 1)
+    assert bool(diff_shared_code(old, new)) == is_reported
