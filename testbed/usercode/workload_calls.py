@@ -16,14 +16,8 @@ from typing import Any
 
 from testbed.errors import UserError
 from testbed.system.breakpoints import skip_breakpoints
-from testbed.usercode.confinement.context import PROCESS, announce_user_code, note_unconfined
-from testbed.usercode.confinement.execution import (
-    CALL_TIMEOUT,
-    call_confined,
-    call_outside,
-    call_unconfined,
-    find_refusal,
-)
+from testbed.usercode.confinement.context import PROCESS, announce_user_code, get_known_refusal, note_unconfined
+from testbed.usercode.confinement.execution import CALL_TIMEOUT, call_confined, call_outside, call_unconfined
 from testbed.usercode.confinement.messages import pack_outcome, unpack_outcome
 from testbed.usercode.confinement.ownership import list_nearby_paths
 from testbed.usercode.errors import UserCodeError
@@ -121,10 +115,9 @@ def _import_changes_files(name: str) -> bool:
     sources = Manifest.from_references({"code": name}).sources
     key = (str(file), *(source.digest for source in sources))
     if key not in _trial_results:
-        can_confine = not find_refusal()
-        if not can_confine and PROCESS.unconfined_files is not None:
+        _trial_results[key] = _try_import(name, file)
+        if get_known_refusal() and PROCESS.unconfined_files is not None:
             _watch_import(name, file)
-        _trial_results[key] = can_confine and _try_import(name, file)
     return _trial_results[key]
 
 
@@ -138,7 +131,8 @@ def _try_import(name: str, file: Path) -> bool:
 
 
 def _import_in_confinement(name: str, file: Path) -> bool:
-    assert PROCESS.ask_parent is not None
+    if PROCESS.ask_parent is None:  # confinement is unavailable, so the import would not be a trial
+        return False
     announce_user_code(file)
     sys.stdin = io.StringIO()  # output is discarded, so input() must not block
     _map_arrays_read_only()

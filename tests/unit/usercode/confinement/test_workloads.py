@@ -10,7 +10,9 @@ import matplotlib
 import numpy as np
 import pytest
 
-from testbed.usercode.confinement.execution import find_refusal
+from testbed.usercode.confinement import execution
+from testbed.usercode.confinement.execution import ConfinementUnavailableError, find_refusal
+from testbed.usercode.workload_calls import needs_confinement
 from testbed.workload.datasets.registry import get_dataset_info
 from tests.support.cli import run_cli, run_without_report
 from tests.support.orphans import ROOT
@@ -163,6 +165,21 @@ def test_a_mapped_array_is_neither_copied_nor_changed():
 def test_check_names_what_ran_unconfined(on_import, settings, names):
     lines = check(on_import, *settings, TESTBED_CONFINE="0").splitlines()
     assert [line.partition(" ran ")[0] for line in lines if "unconfined" in line] == names
+
+
+def test_trial_import_is_skipped_if_its_process_does_not_start(monkeypatch):
+    supervise = execution.supervise
+
+    def fail_for_imports(job):
+        if "parts.py" in repr(job.task):
+            raise ConfinementUnavailableError("the confined process did not start")
+        return supervise(job)
+
+    monkeypatch.setattr(execution, "supervise", fail_for_imports)
+    monkeypatch.setattr(execution.PROCESS, "refusal", "")
+    Path("parts.py").write_text(PARTS.format(on_import=OVERWRITE))
+    assert not needs_confinement([f"{Path.cwd()}/parts.py:load"])
+    assert Path("weights.txt").read_text() == "old"
 
 
 @pytest.mark.exhaustive
