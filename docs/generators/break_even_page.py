@@ -116,24 +116,15 @@ def _is_clear_gain(fastest: Point) -> bool:
 
 
 def format_break_even_headline(sweep: Publication, alone: Publication) -> str:
-    """Format the README's headline."""
-    points = _list_points(sweep, alone)
-    fastest = _find_fastest(points)
-    label = fastest.entry.algorithm
-    study = (
-        f"in [our simulated study](docs/break-even.md) of a small MLP that reaches {MAIN_TARGET:.0%} on Fashion-MNIST"
-    )
-    if _is_clear_gain(fastest):
-        verdict = (
-            f"**Eight workers with {NAMES[label]} train up to {_format_factor(fastest)} times as fast as one worker "
-            f"that has all the data,** {study}. {_describe_break_even(points[label])}"
-        )
-    else:
-        verdict = (
-            f"**Eight workers have no clear lead over one worker that has all the data,** {study}. "
-            f"Their best speedup is {format_speedup(fastest.speedup)}, with {NAMES[label]}."
-        )
-    return f"{verdict} {_describe_optimisers(sweep, alone)}"
+    """Answer the README's question whether eight workers beat one."""
+    fastest = _find_fastest(_list_points(sweep, alone))
+    name = NAMES[fastest.entry.algorithm]
+    if not _is_clear_gain(fastest):
+        return f"They have no clear lead in simulation. Their best speedup is {_format_factor(fastest)}, with {name}."
+    text = f"Yes. In simulation, they train up to {_format_factor(fastest)} times as fast with {name}."
+    if not _find_fastest(_list_points(drop_muon(sweep), alone)).is_faster:
+        text += " Without the Muon optimiser, they do not beat it."
+    return text
 
 
 def format_break_even_result(sweep: Publication, alone: Publication) -> str:

@@ -80,40 +80,20 @@ def format_equal_time(study: CifarStudy) -> str:
 
 
 def format_equal_time_headline(study: CifarStudy) -> str:
-    """State which distributed algorithms end best, and which comes next."""
+    """State which distributed algorithms end best, and how one worker that has all the data compares."""
     labels = _rank_distributed(study)
-    leaders = [label for label in labels if not study.is_ahead(labels[0], label)]
-    behind = [label for label in labels if label not in leaders]
+    best = labels[0]
+    leaders = [label for label in labels if not study.is_ahead(best, label)]
     names = join_names([study.names[label] for label in leaders])
     scores = join_names([f"{study.compute_mean_accuracy(label):.1%}" for label in leaders])
-    verdict = "tie for" if len(leaders) > 1 else "has"
-    sentences = [
-        f"**After {_get_deadline(study) / 60:.0f} minutes on CIFAR-10, {names} {verdict} the best accuracy, "
-        f"at {scores}.**"
-    ]
-    if behind:
-        sentences.append(f"{study.names[behind[0]]} follows with {study.compute_mean_accuracy(behind[0]):.1%}.")
-    sentences += [
-        f"These are means of {_format_seeds(study, study.names)} in [our emulated study](docs/transfer.md) of eight "
-        "workers.",
-        "We train a small ResNet-8 on JPEG-compressed images, and pad its messages to 45 MB, "
-        "so other tasks may rank differently.",
-    ]
-    return " ".join(sentences)
-
-
-def format_equal_time_alone(study: CifarStudy) -> str:
-    """Compare the final accuracy of one worker that has all the data with that of the best distributed algorithm."""
-    best = _rank_distributed(study)[0]
-    relation = "as accurate as"
+    relation = "as accurate"
     if study.is_ahead(best, ONE_WORKER):
-        relation = "less accurate than"
+        relation = "less accurate"
     elif study.is_ahead(ONE_WORKER, best):
-        relation = "more accurate than"
+        relation = "more accurate"
     return (
-        f"On CIFAR-10, one worker is {relation} eight after {_get_deadline(study) / 60:.0f} minutes: "
-        f"{study.compute_mean_accuracy(ONE_WORKER):.1%}, against {study.names[best]}'s "
-        f"{study.compute_mean_accuracy(best):.1%}."
+        f"{names}, with {scores} after {_get_deadline(study) / 60:.0f} minutes. "
+        f"One worker with all the data is {relation}."
     )
 
 

@@ -24,20 +24,6 @@ def format_default_result(default: Publication) -> str:
     )
 
 
-def format_one_worker(default: Publication, alone: Publication) -> str:
-    """Compare the single worker's median times with that of the default's best algorithm."""
-    ((_, summary),) = default.sweep.configs
-    ((_, single),) = alone.sweep.configs
-    best = summary.ranked[0]
-    rows = {row.algorithm: row for row in single.algorithms}
-    relation = "faster" if summary.is_ahead(rows[AVERAGED], best) else "not clearly faster"
-    return (
-        f"In the default experiment, one tuned worker with all the data is {relation} than the eight. "
-        f"It takes {format_outcome(rows[LATEST])}, or {format_outcome(rows[AVERAGED])} if its recent models are "
-        f"averaged, against {summary.get_name(best.algorithm)}'s {format_outcome(best)}."
-    )
-
-
 def format_one_worker_table(default: Publication, alone: Publication) -> str:
     """Format the times of the default's best algorithm and of the single worker, with the latter's speedups."""
     ((_, summary),) = default.sweep.configs

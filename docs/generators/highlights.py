@@ -2,37 +2,39 @@
 
 from collections.abc import Iterable, Sequence
 
-from docs.generators.learning import LearningResults
-from docs.generators.link_speed_tables import LONG_PATH
+from docs.generators.break_even_page import format_break_even_headline
+from docs.generators.cifar import CifarStudy
+from docs.generators.cifar_page import format_equal_time_headline
 from docs.generators.published import Publication
 from docs.generators.published_tables import find_claim
 from docs.generators.real_networks import Predictions, format_median
 from testbed.analysis.measures.inference.significance import compute_speedup
 from testbed.analysis.measures.inference.speedup import Speedup
 from testbed.analysis.measures.summary import Summary
+from testbed.analysis.text.formatting import format_markdown_table
 from testbed.spec.engines import ENGINES
 from testbed.tools.studies.pages.claim_grid import PARTLY, evaluate_grid
-
-FAST_LINK = 5e9
-"""Bandwidth, in bit/s, at which compute utilisation is quoted."""
 
 
 def format_highlights(
     predictions: Predictions,
-    link_speed: Publication | None,
     nbsync: Publication,
     netmax: Publication,
-    learning: LearningResults | None = None,
-    *netmax_checks: Publication,
+    netmax_check: Publication,
+    cifar: CifarStudy,
+    break_even: Publication,
+    alone: Publication,
 ) -> str:
-    """Format one finding each on real networks, NBSync and NetMax, and on learning and TCP settings if given."""
-    lines = [_format_fidelity(predictions)]
-    if learning:
-        lines.append(_format_learning(learning))
-    if link_speed:
-        lines.append(_format_tcp(link_speed))
-    lines += [_format_nbsync(nbsync), _format_netmax(netmax, *netmax_checks)]
-    return "\n".join(f"* {line}" for line in lines)
+    """Format the README's table, which answers one question from each study."""
+    rows = [
+        ("How close is emulation to real networks?", "fidelity.md#real-networks", _format_fidelity(predictions)),
+        ("Is NBSync as fast as its paper claims?", "claims.md#nbsync", _format_nbsync(nbsync)),
+        ("Does NetMax gain by favouring fast links?", "claims.md#netmax", _format_netmax(netmax, netmax_check)),
+        ("Which algorithm is best on CIFAR-10?", "transfer.md", format_equal_time_headline(cifar)),
+        ("Can eight workers beat one?", "break-even.md", format_break_even_headline(break_even, alone)),
+    ]
+    cells = [(f"[{question}](docs/{page})", answer) for question, page, answer in rows]
+    return format_markdown_table(["Question", "Answer"], cells)
 
 
 def format_closest_rival(publication: Publication) -> str:
@@ -44,14 +46,11 @@ def format_closest_rival(publication: Publication) -> str:
 
 def format_nbsync_rivals(publication: Publication) -> str:
     """State the range of NBSync's speedups over FedAvg and FedAsync in its tuned study, with the method."""
-    return f"We tuned every algorithm and scored the server's model. {_compare_nbsync(publication)}"
-
-
-def _compare_nbsync(publication: Publication) -> str:
     summaries = [summary for _, summary in publication.sweep.configs]
     over_fedavg = [_compute_speedup(summary, "nbsync", "fedavg") for summary in summaries]
     of_fedasync = [_compute_speedup(summary, "fedasync", "nbsync") for summary in summaries]
     return (
+        "We tuned every algorithm and scored the server's model. "
         f"Depending on the bandwidth and the slowest worker, NBSync is {compare_speed(over_fedavg, 'FedAvg')}. "
         f"FedAsync (asynchronous FedAvg) is {compare_speed(of_fedasync, 'NBSync')}."
     )
@@ -73,85 +72,41 @@ def compare_speed(speedups: Sequence[Speedup | None], rival: str) -> str:
     return f"{relation} than {rival}: {ratios} times as fast"
 
 
-def _name_study(publication: Publication) -> str:
-    """Return a phrase such as "our simulated study", according to the engine of the study's runs."""
+def _name_method(publication: Publication) -> str:
+    """Return a phrase such as "in simulation", according to the engine of the study's runs."""
     engine = ENGINES[publication.engine]
     if engine.real_network:
-        return "our real-network study"
-    return "our simulated study" if engine.simulated else "our emulated study"
+        return "on a real network"
+    return "in simulation" if engine.simulated else "in emulation"
 
 
 def _format_fidelity(predictions: Predictions) -> str:
     errors = [error for item in predictions.sets for error in item.errors]
     text = (
-        f"**Emulated times and transfer rates have a median error of {format_median(errors)}** against {len(errors)} "
-        f"[real measurements](docs/fidelity.md#real-networks). The worst error is {max(map(abs, errors)):.0%}"
+        f"The median error is {format_median(errors)} over {len(errors)} published measurements, "
+        f"and the worst is {max(map(abs, errors)):.0%}."
     )
-    independent = [item for item in predictions.sets if not item.informed_design and not item.is_calibrated]
-    others = [error for item in independent for error in item.errors]
-    if 0 < len(others) < len(errors):
-        text += (
-            f". For the {len(others)} measurements that were not used to design or calibrate the testbed, "
-            f"the median error is {format_median(others)}"
-        )
     num_real = sum(len(item.errors) for item in predictions.sets if item.is_real_wan)
-    if 0 < num_real < len(errors):
-        text += f". Only {num_real} of the {len(errors)} crossed a real WAN"
-    return f"{text}."
-
-
-def _format_learning(results: LearningResults) -> str:
-    frameworks = (results.flower, results.ddp)
-    rounds = sum(item.rounds for item in frameworks)
-    equal_rounds = sum(item.equal_rounds for item in frameworks)
-    scope = "every round" if equal_rounds == rounds else f"{equal_rounds} of {rounds} rounds"
-    low, high = sorted(item.slowdown for item in frameworks)
-    return (
-        f"**Our FedAvg matches Flower's accuracy, and our all-reduce matches PyTorch DDP's,** in {scope} of "
-        f"[our comparison](docs/fidelity.md#learning). Our versions omit those frameworks' own protocols, so the "
-        f"frameworks' rounds take {low:.1f} to {high:.1f} times as long as ours."
-    )
-
-
-def _format_tcp(publication: Publication) -> str:
-    utilisation = {
-        curve.axis_values["tcp"]: point.stats.utilisation
-        for curve in publication.sweep.bandwidth_curves
-        for point in curve.points
-        if curve.axis_values["rtt"] == LONG_PATH and point.rate == FAST_LINK
-    }
-    return (
-        "**Better TCP settings raise the share of time that DiLoCo's workers spend computing "
-        f"from {utilisation['CUBIC stock']:.1%} to {utilisation['BBR tuned']:.1%}** "
-        f"in [{_name_study(publication)}](docs/link-speed.md) of a fast, long path without packet loss."
-    )
+    if num_real < len(errors):
+        text += f" Only {num_real} crossed a real WAN."
+    return text
 
 
 def _format_nbsync(publication: Publication) -> str:
-    if not publication.sweep.axes:  # an example tests no claim
-        return format_closest_rival(publication)
-    claim = find_claim(publication)
-    claimed = format_speedup_range(Speedup(factor) for factors in claim.faster_than.values() for factor in factors)
-    grid = evaluate_grid(claim, [summary for _, summary in publication.sweep.configs])
+    summaries = [summary for _, summary in publication.sweep.configs]
+    grid = evaluate_grid(find_claim(publication), summaries)
     verdicts = {result.verdict for results in grid.values() for result in results}
     verdict = verdicts.pop() if len(verdicts) == 1 else PARTLY
-    return (
-        f"**NBSync's claim to be {claimed} times as fast as its rivals is {verdict}** in "
-        f"[{_name_study(publication)}](docs/claims.md#nbsync). {_compare_nbsync(publication)} "
-        "We tuned every algorithm and scored the server's model, but our model is small, so this does not refute "
-        "the paper."
-    )
+    ratios = format_speedup_range(_compute_speedup(summary, "nbsync", "fedavg") for summary in summaries)
+    return f"The claim is {verdict} {_name_method(publication)}. NBSync is {ratios} times as fast as FedAvg."
 
 
 def _format_netmax(study: Publication, *checks: Publication) -> str:
     speedups = _list_control_speedups([study, *checks])
     has_gain = all(speedup and speedup.interval and speedup.interval[0] > 1 for speedup in speedups)
     return (
-        f"**NetMax shows {'a' if has_gain else 'no'} gain from favouring fast links** in "
-        f"[{_name_study(study)}](docs/claims.md#netmax). "
-        "A NetMax worker fetches other workers' models, and prefers the peers to which it has fast links. "
-        f"{format_netmax_control(study, *checks)} "
-        "We reconstructed NetMax from its paper's abstract, and our model is small, so this does not refute the paper."
+        f"Our reconstruction shows {'a' if has_gain else 'no'} gain {_name_method(study)}. "
+        f"It is {format_speedup_range(speedups)} times as fast as choosing peers at random."
     )
 
 

@@ -13,6 +13,22 @@ from tests.sim.test_network_effects import run
 from tests.support.manual import ROOT, iter_blocks
 
 README_FILES = {block.file: block.text for block in iter_blocks(ROOT / "README.md") if block.file}
+ALL_REDUCE = """
+from itertools import count
+
+from testbed.api import Algorithm
+
+
+class AllReduce(Algorithm):
+    async def worker(self, node):
+        model = node.initial_model()
+        for version in count(1):
+            model = await node.train(model, steps=10)
+            model = await node.all_reduce(node.workers, "models", model) / len(node.workers)
+            if node.rank == 0:
+                node.snapshot(model, version)
+"""
+"""The README's algorithm on vectors, which spares the start of PyTorch."""
 NO_DOWNLOAD = """
 from itertools import count
 
@@ -46,10 +62,10 @@ BROADCAST = """\
 
 def train(directory: Path, algorithms: list, target: str = "80%", **sections) -> Comparison:
     """Run a variant of the README's example."""
-    my_idea = README_FILES["my_idea.py"]
-    (directory / "my_idea.py").write_text(my_idea)
-    (directory / "from_rank0.py").write_text(my_idea.replace(START, START + BROADCAST))
-    (directory / "sleeper.py").write_text(my_idea.replace(START, START + "        await node.sleep(1)\n"))
+    (directory / "my_idea.py").write_text(README_FILES["my_idea.py"])
+    (directory / "all_reduce.py").write_text(ALL_REDUCE)
+    (directory / "from_rank0.py").write_text(ALL_REDUCE.replace(START, START + BROADCAST))
+    (directory / "sleeper.py").write_text(ALL_REDUCE.replace(START, START + "        await node.sleep(1)\n"))
     (directory / "no_download.py").write_text(NO_DOWNLOAD)
     experiment = yaml.safe_load(README_FILES["first.yaml"]) | {"algorithms": algorithms, "engine": "sim"} | sections
     experiment["horizon"] |= {"time": "8 s", "target": target, "until_target": True}
@@ -91,7 +107,9 @@ def test_lead_of_the_readme_survives_an_equal_start(tmp_path: Path) -> None:
         assert comparison.ranking["no_download"].times[seed] > 1.1 * time
 
 
-@pytest.mark.parametrize("algorithms", [["fedavg"], ["fedavg", "fedprox", "local"], ["./my_idea.py", "./sleeper.py"]])
+@pytest.mark.parametrize(
+    "algorithms", [["fedavg"], ["fedavg", "fedprox", "local"], ["./all_reduce.py", "./sleeper.py"]]
+)
 def test_equal_starts_are_not_mentioned(tmp_path: Path, algorithms: list) -> None:
     assert list_warnings(train(tmp_path, algorithms, "50%")) == []
 
@@ -104,9 +122,9 @@ def test_only_the_first_download_counts(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_all_reduce_waits_for_the_last_download(tmp_path: Path) -> None:
-    comparison = train(tmp_path, ["./from_rank0.py", "./my_idea.py"], "70%")
+    comparison = train(tmp_path, ["./from_rank0.py", "./all_reduce.py"], "70%")
     last_download = comparison.results.messages.query("tag == 'start'")["arrived"].max()
-    assert measure_delays(comparison) == {"from_rank0": pytest.approx(last_download, rel=0.05), "my_idea": None}
+    assert measure_delays(comparison) == {"from_rank0": pytest.approx(last_download, rel=0.05), "all_reduce": None}
 
 
 @pytest.mark.exhaustive

@@ -156,8 +156,8 @@ def iter_sections(base: type[Section] = Section) -> Iterator[type[Section]]:
 
 @pytest.mark.parametrize("section", list(dict.fromkeys(iter_sections())), ids=lambda section: section.__name__)
 def test_every_key_is_documented(section: type[Section]) -> None:
-    pages = ("experiments", "networks", "failures", "data", "custom", "sweeps", "what-if", "energy", "cost", "programs")
-    pages += ("controllers",)
+    pages = ("experiments", "networks", "failures", "data", "custom", "sweeps", "what-if", "energy", "programs")
+    pages += ("planning", "mininet", "controllers")
     words = set(re.findall(r"\w+", extract_code(*(f"{page}.md" for page in pages))))
     words |= {field for spelling, field in ALIASES.items() if spelling in words}
     assert not section.model_fields.keys() - words
@@ -251,14 +251,13 @@ def assert_link_resolves(link: str, directory: Path) -> None:
 def test_headline_figures_match_manual() -> None:
     """Each measurement in the README must appear on the page that it links to."""
     text = (ROOT / "README.md").read_text().split("## Headline figures\n")[1].split("\n## ")[0]
-    bullets = re.findall(r"^\* (.+)$", text, re.MULTILINE)
-    assert bullets
-    for bullet in bullets:
-        (page,) = set(re.findall(r"\((docs/[\w-]+\.md)", bullet))
-        numbers = re.findall(r"\d+(?:\.\d+)?", re.sub(r"\([^)]*\)", "", bullet))
+    rows = re.findall(r"^\| \[.+\]\((docs/[\w-]+\.md)[^)]*\) \| (.+) \|$", text, re.MULTILINE)
+    assert rows
+    for page, answer in rows:
+        numbers = re.findall(r"\d+(?:\.\d+)?", answer)
         missing = [
             number
             for number in numbers
             if not re.search(rf"(?<![\d.]){re.escape(number)}(?![\d.]\d)", (ROOT / page).read_text())
         ]
-        assert numbers and not missing, bullet
+        assert numbers and not missing, answer

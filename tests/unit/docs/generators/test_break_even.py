@@ -149,11 +149,11 @@ def test_published_verdicts_pass_a_paired_t_test(target, alone):
 def test_headline_judges_by_the_fastest_single_worker():
     sweep, alone = make_sweep(muon=200, others=500), make_alone(muon=400, adam=1500)
     headline = page.format_break_even_headline(sweep, alone)
-    assert headline.startswith("**Eight workers with DiLoCo + Muon train up to 2.0 times as fast")
-    assert "up to 100 times as long as a training step, and we tried no slower links." in headline
-    assert "with SGD, Adam and Muon, and it is fastest with Muon." in headline
-    assert re.search(r"at most 0\.80x \[.*\] over that worker, and 3\.00x \[.*\] over one that also", headline)
+    assert "up to 2.0 times as fast with DiLoCo + Muon. Without the Muon optimiser, they do not" in headline
     result = page.format_break_even_result(sweep, alone)
+    assert "up to 100 times as long as a training step, and we tried no slower links." in result
+    assert "with SGD, Adam and Muon, and it is fastest with Muon." in result
+    assert re.search(r"at most 0\.80x \[.*\] over that worker, and 3\.00x \[.*\] over one that also", result)
     assert "200 s instead of 400 s" in result
     assert "None of the other 7 entries reaches 86% significantly sooner" in result
 
@@ -174,18 +174,20 @@ def test_result_gives_the_verdict_at_every_ratio_and_target():
     assert "With a target of 87%, their best speedup is 1.00x, which is not a significant gain." in result
 
 
-def test_headline_of_an_entry_that_is_never_slower():
+def test_result_of_an_entry_that_is_never_slower():
     configs = []
     for values, _ in SWEEP.sweep.configs:
         row = make_row("several", 200 if values["bandwidth"] in ("8", "2", "1/2") else 400)
         configs.append((values, (replace(row, algorithm="diloco"),)))
-    headline = page.format_break_even_headline(set_configs(SWEEP, configs), make_alone(muon=400, adam=1500))
-    assert "6.3 times as long as a training step, and not significantly different at 25 and 100 times." in headline
+    result = page.format_break_even_result(set_configs(SWEEP, configs), make_alone(muon=400, adam=1500))
+    assert "6.3 times as long as a training step, and not significantly different at 25 and 100 times." in result
 
 
 def test_headline_does_not_assume_that_muon_wins():
-    headline = page.format_break_even_headline(make_sweep(muon=900, others=300), make_alone(muon=900, adam=600))
-    assert "up to 2.0 times as fast" in headline and "fastest with Adam" in headline and "+ Muon" not in headline
+    summaries = make_sweep(muon=900, others=300), make_alone(muon=900, adam=600)
+    headline = page.format_break_even_headline(*summaries)
+    assert "up to 2.0 times as fast" in headline and "Muon" not in headline
+    assert "fastest with Adam" in page.format_break_even_result(*summaries)
 
 
 @pytest.mark.parametrize(("time", "is_clear"), [(560, True), (640, False), (900, False), (2000, False)])

@@ -12,7 +12,6 @@ from docs.generators.cifar_page import (
     format_cifar,
     format_cifar_headline,
     format_equal_time,
-    format_equal_time_alone,
     format_equal_time_headline,
     plot_cifar,
     plot_equal_time,
@@ -108,20 +107,16 @@ def test_table_and_figure_at_equal_time_have_every_seed():
 @pytest.mark.parametrize(
     ("netmax", "leaders", "control"),
     [
-        (0.741, "ADPSGD has the best accuracy, at 76.0%.** NETMAX follows with 74.1%", "more accurate than"),
-        (0.755, "ADPSGD and NETMAX tie for the best accuracy, at 76.0% and 75.5%.** NBSYNC", "more accurate than"),
-        (0.785, "NETMAX has the best accuracy, at 78.5%.** ADPSGD follows with 76.0%", "as accurate as"),
-        (0.795, "NETMAX has the best accuracy, at 79.5%.** ADPSGD follows with 76.0%", "less accurate than"),
+        (0.741, "ADPSGD, with 76.0%", "more accurate"),
+        (0.755, "ADPSGD and NETMAX, with 76.0% and 75.5%", "more accurate"),
+        (0.785, "NETMAX, with 78.5%", "as accurate"),
+        (0.795, "NETMAX, with 79.5%", "less accurate"),
     ],
 )
 def test_headline_at_equal_time_claims_no_lead_below_one_point(netmax, leaders, control):
     study = make_study({ONE_WORKER: 0.78, "adpsgd": 0.76, "netmax": netmax, "nbsync": 0.7, "allreduce": 0.6})
-    alone = format_equal_time_alone(study)
-    assert f"one worker is {control} eight after 25 minutes: 78.0%, against " in alone
-    assert alone.endswith(f"'s {max(netmax, 0.76):.1%}.")
-    text = format_equal_time_headline(study)
-    assert f"After 25 minutes on CIFAR-10, {leaders}" in text
-    assert "JPEG" in text
+    expected = f"{leaders} after 25 minutes. One worker with all the data is {control}."
+    assert format_equal_time_headline(study) == expected
 
 
 @pytest.mark.parametrize(

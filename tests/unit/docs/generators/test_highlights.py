@@ -7,8 +7,9 @@ import pytest
 
 from docs.generators.highlights import (
     _format_fidelity,
+    _format_nbsync,
+    _format_netmax,
     compare_speed,
-    format_highlights,
     format_speedup_range,
 )
 from docs.generators.learning import LearningCurve, LearningResults, format_frameworks, format_mnist
@@ -50,16 +51,15 @@ def test_sensitive_point_has_its_range():
     assert format_sensitive_predictions(predictions).splitlines()[2:] == ["| b | ms | 50 | 52 | 47.5 to 60 |"]
 
 
-def test_headline_omits_the_independent_points_if_all_are_independent():
-    assert "design or calibrate" not in _format_fidelity(Predictions(SETS))
+def test_headline_has_no_reservation_if_all_points_crossed_a_real_wan():
+    assert "Only" not in _format_fidelity(Predictions([replace(item, is_real_wan=True) for item in SETS]))
 
 
 def test_headline_and_groups_count_points():
     predictions = Predictions([replace(SETS[0], informed_design=True), replace(SETS[1], is_real_wan=True)])
     headline = _format_fidelity(predictions)
-    assert "median error of 4.0%** against 5 " in headline
-    assert "worst error is 50%. For the 2 measurements that were not used to design or calibrate" in headline
-    assert headline.endswith("the median error is 38%. Only 2 of the 5 crossed a real WAN.")
+    assert headline.startswith("The median error is 4.0% over 5 published measurements, and the worst is 50%.")
+    assert headline.endswith("Only 2 crossed a real WAN.")
     assert format_prediction_groups(predictions).splitlines()[2:] == [
         "| informed the design | 3 | 2.0% (-2% to +4%) | 0 |",
         "| are in neither group | 2 | 38% (-50% to +25%) | 2 |",
@@ -106,39 +106,27 @@ def test_ratio_below_one_is_called_slower(factors, text):
 
 
 @pytest.mark.parametrize(
-    ("engines", "words"),
-    [
-        (["virtual", "sim", "sim", "virtual"], ["emulated", "simulated", "simulated"]),
-        (["sim", "hosts", "live", "sim"], ["simulated", "real-network", "emulated"]),
-    ],
+    ("engine", "method"), [("sim", "in simulation"), ("virtual", "in emulation"), ("hosts", "on a real network")]
 )
-def test_headline_names_the_engine_of_its_study(engines, words):
-    names = ["link-speed", "nbsync-grid", "netmax-classes", "netmax-traffic"]
-    *studies, check = (
-        replace(read_publication(ROOT / "results" / "published" / f"{name}.json"), engine=engine)
-        for name, engine in zip(names, engines, strict=True)
-    )
-    text = format_highlights(Predictions(SETS), *studies, None, check)
-    assert re.findall(r"our (\S+) study", text) == words
+def test_headline_names_the_engine_of_its_study(engine, method):
+    for name, format_headline in {"nbsync-grid": _format_nbsync, "netmax-classes": _format_netmax}.items():
+        study = read_publication(ROOT / "results" / "published" / f"{name}.json")
+        assert f" {method}. " in format_headline(replace(study, engine=engine))
 
 
-def test_readme_has_at_most_five_headlines_of_four_sentences():
-    section = (ROOT / "README.md").read_text().split("## Headline figures\n")[1].split("\n## ")[0]
-    headlines = re.findall(r"^\* .+", section, re.MULTILINE)
+def list_headlines(page):
+    section = (ROOT / page).read_text().split("## Headline figures\n")[1].split("\n## ")[0]
+    return re.findall(r"^\| \[.+", section, re.MULTILINE)
+
+
+def test_readme_has_at_most_five_short_headlines():
+    headlines = list_headlines("README.md")
     assert 0 < len(headlines) <= 5
-    for headline in headlines:
-        assert len(re.findall(r"\.\**(?: |$)", headline)) <= 4, headline
+    assert [headline for headline in headlines if len(headline.split()) > 40] == []
 
 
 def test_artefact_page_links_to_the_values_of_each_headline():
     """`test_headline_figures_match_manual` checks that the linked page has those values."""
-    readme, artefact = (
-        (ROOT / page).read_text().split("## Headline figures\n")[1].split("\n## ")[0]
-        for page in ("README.md", "docs/artefact.md")
-    )
-    headlines = re.findall(r"^\* .+", readme, re.MULTILINE)
-    rows = re.findall(r"^\| \[.+", artefact, re.MULTILINE)
-    assert headlines
-    for headline, row in zip(headlines, rows, strict=True):
-        (link,) = re.findall(r"\(docs/([^)]+)\)", headline)
-        assert f"]({link})" in row, headline
+    readme = [re.search(r"\(docs/([^)]+)\)", row)[1] for row in list_headlines("README.md")]
+    artefact = [re.search(r"\]\(([^)]+)\)", row)[1] for row in list_headlines("docs/artefact.md")]
+    assert sorted(readme) == sorted(artefact)
