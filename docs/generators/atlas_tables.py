@@ -4,28 +4,6 @@ from collections.abc import Callable, Mapping
 
 from docs.generators.published import Publication
 from docs.generators.time_table import format_time_table
-from testbed.analysis.measures.summary import Verdict
-from testbed.analysis.text.formatting import capitalise, format_markdown_table
-from testbed.analysis.text.outcomes import format_time_to_target
-from testbed.tools.studies.pages.rankings import format_profile_table
-
-
-def format_leaders(publication: Publication) -> str:
-    """Format the algorithm with the shortest median time in each configuration, and those that tie with it."""
-    rows = []
-    for values, summary in publication.sweep.configs:
-        cells = ["none reaches the target", "", "", ""]
-        if leaders := summary.winners:
-            first, *tied = leaders
-            epochs = f"{first.time.value / first.epoch.value:.0f}" if first.epoch else ""
-            ties = ", ".join(result.algorithm for result in tied) or "none"
-            if summary.verdict is Verdict.UNCERTAIN:
-                ties += f" ({summary.verdict})"
-            cells = [first.algorithm, format_time_to_target(first), epochs, ties]
-        rows.append([*values.values(), *cells])
-    axes = map(capitalise, publication.sweep.axes)
-    header = [*axes, "Shortest median", "Time to target", "Epochs", "Too close to call"]
-    return format_markdown_table(header, rows)
 
 
 def format_times_by_task(publication: Publication) -> str:
@@ -40,7 +18,5 @@ def format_times_by_task(publication: Publication) -> str:
 
 
 TABLES: Mapping[str, Callable[..., str]] = {
-    "leaders": format_leaders,
-    "profile": lambda publication: format_profile_table(publication.sweep),
     "times-by-task": format_times_by_task,
 }

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Sequence
 from docs.generators.published import Publication
 from testbed.analysis.measures.cost.link_speed import BandwidthCurve, BandwidthPoint
 from testbed.analysis.text.formatting import format_markdown_table
-from testbed.analysis.text.link_speed import FORMULA, build_bandwidth_rows, format_bandwidth
+from testbed.analysis.text.link_speed import format_bandwidth
 
 LONG_PATH, LOSSY_PATH = "100 ms", "100 ms, 0.1% loss"
 """Names of the paths on which mitigations are compared."""
@@ -74,13 +74,6 @@ def _describe_spread(curves: Iterable[BandwidthCurve]) -> str:
     return f"Values with loss are medians of {num_seeds} seeds, which differ by at most {spread:.1f} percentage points."
 
 
-def format_required(lossless: Publication) -> str:
-    """List the bandwidth that each utilisation requires."""
-    header, *rows = (row[1:] for row in build_bandwidth_rows(lossless.sweep.bandwidth_curves))
-    rows = [[IDEAL if row[0] == FORMULA else row[0], *row[1:]] for row in rows]
-    return format_markdown_table(["RTT", "TCP", *header[2:]], rows)
-
-
 def format_mitigations(remedies: Publication, lossless: Publication, lossy: Publication) -> str:
     """Compare each mitigation with the TCP settings of the main table."""
     paths = group_by_path(lossless, lossy)
@@ -100,7 +93,6 @@ def format_mitigations(remedies: Publication, lossless: Publication, lossy: Publ
 
 TABLES: dict[str, Callable[..., str]] = {
     "link-utilisation": format_utilisation,
-    "link-required": format_required,
     "link-buffers": format_buffers,
     "link-mitigations": format_mitigations,
 }

@@ -1,6 +1,6 @@
 """The kinds of table in the manual. Each function formats the summaries that a page names."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -12,13 +12,11 @@ from docs.generators.versions import format_versions
 from testbed.analysis.measures.inference.significance import compute_speedup
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import format_megabytes
-from testbed.analysis.text.formatting import capitalise, format_markdown_table
+from testbed.analysis.text.formatting import format_markdown_table
 from testbed.analysis.text.outcomes import (
-    format_outcome,
     format_speedup,
     format_time_or_failure,
     format_time_to_target,
-    name_verdict,
 )
 from testbed.analysis.text.sweep import describe_sweep
 from testbed.listing import format_count
@@ -97,17 +95,13 @@ def _describe_runs(publication: Publication) -> str:
     return f"{text}, with {format_versions(publication.versions)}"
 
 
-def format_headline(publication: Publication) -> str:
-    """State which algorithm is fastest, with the caveats of the experiment."""
-    return _wrap(describe_sweep(publication.sweep))
-
-
 def format_gallery_entry(publication: Publication) -> str:
     """Format the question, result, figure and command of an experiment."""
     file, kind = Path(publication.file), "time to target" if publication.sweep.axes else "accuracy over time"
     figure = f"![{file.stem}: {kind}]({Path(publication.figure).relative_to('docs')})"
     question = _wrap(f"*{read_description(PROJECT / file)}*")
-    return "\n\n".join([question, format_headline(publication), figure, format_caption(publication)])
+    result = _wrap(describe_sweep(publication.sweep))
+    return "\n\n".join([question, result, figure, format_caption(publication)])
 
 
 def format_results(publication: Publication) -> str:
@@ -142,20 +136,6 @@ def format_both_scores(held: Publication, averaged: Publication) -> str:
     return "\n".join([format_time_table(columns).rstrip(), *lines])
 
 
-def format_leads(*publications: Publication) -> str:
-    """Format the speedup of the fastest algorithm over each other one. The summaries must have the same axes."""
-    rows = []
-    for values, summary in (config for publication in publications for config in publication.sweep.configs):
-        first, *others = summary.ranked
-        for other in others:
-            cells = [f"{item.algorithm}, {format_outcome(item)}" for item in (first, other)]
-            outcome = name_verdict(summary, other)
-            rows.append([*values.values(), *cells, format_speedup(compute_speedup(first, other)), outcome])
-    axes = map(capitalise, publications[0].sweep.axes)
-    table = format_markdown_table([*axes, "Shortest median", "Baseline", "Speedup", "Outcome"], rows)
-    return f"{table}\n{format_caption(*publications)}"
-
-
 def format_rivals(publication: Publication, *confirmations: Publication, algorithm: str) -> str:
     """Format the speedup of one algorithm over each other one, with a column for each configuration."""
     columns = get_columns(publication) | _get_confirmations(confirmations)
@@ -184,26 +164,6 @@ def format_speedups(publication: Publication, *confirmations: Publication, per_e
     return format_grid(find_claim(publication), get_columns(publication), confirmed, per_epoch, verdict_first=True)
 
 
-def get_graph_columns(complete: Publication, bipartite: Publication) -> dict[str, Summary]:
-    """Name the only configuration of each summary after its graph."""
-    ((_, first),), ((_, second),) = complete.sweep.configs, bipartite.sweep.configs
-    return {"Complete graph": first, "Bipartite graph": second}
-
-
-def format_graph_times(complete: Publication, bipartite: Publication) -> str:
-    """Format the seconds to target on the complete and the bipartite graph."""
-    return format_time_table(get_graph_columns(complete, bipartite))
-
-
-def format_graph_speedups(
-    complete: Publication, bipartite: Publication, *confirmations: Publication, per_epoch: bool = False
-) -> str:
-    """Format the speedups and verdicts of the first summary's claim, on the complete and the bipartite graph."""
-    confirmed = {f"Complete graph, {item.engine} engine": item.sweep.configs[0][1] for item in confirmations}
-    grid = get_graph_columns(complete, bipartite)
-    return format_grid(find_claim(complete), grid, confirmed, per_epoch, verdict_first=True)
-
-
 def format_targets(centralised: Publication, control: Publication) -> str:
     """Format the accuracies from which the targets are derived, and the best accuracies of the control."""
     rows = []
@@ -218,44 +178,14 @@ def format_targets(centralised: Publication, control: Publication) -> str:
     return format_markdown_table(header, rows) + f"\n{format_caption(centralised, control)}"
 
 
-def format_scaling(*publications: Publication) -> str:
-    """Format the error of scaled epoch times. Each emulated experiment is followed by its simulated counterpart."""
-    rows = []
-    for emulated, simulated in zip(publications[::2], publications[1::2], strict=True):
-        times, simulated_times = dict(_iter_epoch_times(emulated)), dict(_iter_epoch_times(simulated))
-        for setting in dict.fromkeys(setting for setting, _, _ in times):
-            scaled = [key for key in times if key[0] == setting and key[1] != "1"]
-            errors = [
-                ", ".join(f"{key[2]} {source[key] / times[setting, '1', key[2]] - 1:+z.0%}" for key in scaled)
-                for source in (times, simulated_times)
-            ]
-            rows.append([", ".join(filter(None, [emulated.sweep.name, setting])), *errors])
-    return format_markdown_table(["Experiment", "Scaled, `virtual`", "Scaled, `sim`"], rows)
-
-
-def _iter_epoch_times(publication: Publication) -> Iterator[tuple[tuple[str, str, str], float]]:
-    """Yield the seconds per epoch by the other axis values, the scale and the algorithm."""
-    for values, summary in publication.sweep.configs:
-        setting = ", ".join(value for axis, value in values.items() if axis != "scale")
-        for result in sorted(summary.algorithms, key=lambda result: result.algorithm):
-            assert result.epoch
-            yield (setting, values["scale"], result.algorithm), result.epoch.value
-
-
 TABLES: Mapping[str, Callable[..., str]] = {
     "both-scores": format_both_scores,
     "caption": format_caption,
     "commands": format_commands,
     "epoch-speedups": partial(format_speedups, per_epoch=True),
     "gallery": format_gallery_entry,
-    "graph-epoch-speedups": partial(format_graph_speedups, per_epoch=True),
-    "graph-speedups": format_graph_speedups,
-    "graph-times": format_graph_times,
-    "headline": format_headline,
-    "leads": format_leads,
     "netmax-rivals": partial(format_rivals, algorithm="netmax"),
     "results": format_results,
-    "scaling": format_scaling,
     "speedups": format_speedups,
     "targets": format_targets,
     "times": format_times,

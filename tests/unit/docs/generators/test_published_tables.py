@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from docs import generate_results
-from docs.generators.atlas_tables import format_leaders, format_times_by_task
+from docs.generators.atlas_tables import format_times_by_task
 from docs.generators.published import (
     Publication,
 )
@@ -66,15 +66,10 @@ def test_time_table_marks_ties_and_shows_both_scores():
     ]
 
 
-def test_atlas_tables_name_ties_and_separate_the_tasks():
+def test_atlas_tables_separate_the_tasks():
     cells = {("near", "one"): GRID["near"], ("near", "two"): make_summary(last=INF), ("far", "one"): GRID["far"]}
     configs = tuple(({"network": network, "task": task}, summary) for (network, task), summary in cells.items())
     atlas = Publication("x.yaml", "sim", 35, 0, (), {}, {}, SweepSummary("x", configs))
-    assert [row[2:-2].split(" | ") for row in format_leaders(atlas).splitlines()[2:]] == [
-        ["near", "one", "a", "10 s (9.8 to 10.2)", "", "bb"],
-        ["near", "two", "none reaches the target", "", "", ""],
-        ["far", "one", "bb", "20 s (19.6 to 20.4)", "", "none"],
-    ]
     headers = [line for line in format_times_by_task(atlas).splitlines() if line.startswith(("#", "| Algorithm"))]
     assert headers == [
         "### `one`, seconds to 80%", "| Algorithm | near | far |", "### `two`, seconds to 80%", "| Algorithm | near |",
