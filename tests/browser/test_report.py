@@ -1,14 +1,17 @@
 """Tests for the HTML report in Chromium, at laptop and phone widths."""
 
+from itertools import combinations
 from pathlib import Path
 
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
+import testbed as tb
 from testbed.analysis.report.build import write_report, write_sweep_report
 from testbed.record import load_results
 from testbed.runner.reporting.stored_runs import compare_directory
 from tests.browser.pages import LAPTOP, PHONE, MonitoredPage
+from tests.support.cli import call_without_report
 from tests.support.result_factory import FakeRun, write_demo_results
 
 
@@ -73,8 +76,34 @@ def test_charts_share_the_legend(browser: Browser, report: Path) -> None:
     button.click()
     assert list_visible(page) == ["fedavg", "ssgd"]
     expect(page.locator("#phases-0").get_by_text("w0")).to_be_visible()
-    button.dispatch_event("dblclick")
-    assert list_visible(page) == ["fedavg"] and tab.errors == []
+    button.dblclick()
+    assert list_visible(page) == ["fedavg"]
+    button.dblclick()
+    assert list_visible(page) == ["fedavg", "ssgd"] and tab.errors == []
+
+
+@pytest.mark.exhaustive
+def test_labels_on_a_phone_are_large_and_apart(browser: Browser, tmp_path: Path) -> None:
+    links = [
+        {"bandwidth": f"{rate} Mbit/s", "rtt": f"{rtt} ms"} for rate, rtt in ((100, 20), (50, 40), (20, 80), (10, 120))
+    ]
+    experiment = {
+        "name": "x",
+        "network": {"preset": "star", "workers": 4, "links": links},
+        "workload": {"data": "digits", "model": "softmax", "batch_size": 16, "lr": 0.1, "partition": {"classes": 3}},
+        "compute": {"step": "40 ms"},
+        "algorithms": ["nbsync", "fedavg"],
+        "horizon": {"time": "4 s", "evaluate_every": "1 s", "target": "60%"},
+    }
+    results = call_without_report(tb.run, experiment, engine="sim", results=tmp_path, jobs=1, progress=False)
+    page = open_report(browser, write_report(results.records, tmp_path / "report.html"), PHONE).page
+    expect(page.locator("#mechanism").get_by_text("computing").first).to_have_css("font-size", "12px")
+    for selector in (".map > span", "#classes text", "#overlap-0 text"):
+        boxes = page.locator(selector).evaluate_all("items => items.map((item) => item.getBoundingClientRect())")
+        assert len(boxes) > 5
+        for a, b in combinations(boxes, 2):
+            gaps = a["left"] - b["right"], b["left"] - a["right"], a["top"] - b["bottom"], b["top"] - a["bottom"]
+            assert max(gaps) > -1, (selector, a, b)
 
 
 @pytest.mark.parametrize("width", [pytest.param(LAPTOP, marks=pytest.mark.exhaustive), PHONE])

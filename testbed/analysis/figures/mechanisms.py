@@ -1,11 +1,7 @@
 """Figures that show how an algorithm gains time. Each is written if the experiment's runs contain its subject."""
 
-from collections.abc import Callable
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-
-from matplotlib.figure import Figure
 
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.figures.comparison import save_figure
@@ -13,20 +9,8 @@ from testbed.analysis.figures.peer_selection import plot_slow_link
 from testbed.analysis.figures.timeline import plot_overlap
 from testbed.analysis.outputs import Outputs
 
-
-@dataclass(frozen=True)
-class Mechanism:
-    """A figure's plot function, which returns None if it does not apply, and its text alternative."""
-
-    plot: Callable[[Comparison], Figure | None]
-    description: str
-
-
-MECHANISMS = {
-    "overlap": Mechanism(plot_overlap, "Timelines of workers that compute during transfers and of workers that wait"),
-    "slow_link": Mechanism(plot_slow_link, "Probability of choosing a peer across a slow link, against time"),
-}
-"""The figures by file stem."""
+MECHANISMS = {"overlap": plot_overlap, "slow_link": plot_slow_link}
+"""The plot function of each file stem. It returns None if the figure does not apply."""
 
 
 def save_mechanism_figures(comparison: Comparison, out_dir: Path, outputs: Outputs | None = None) -> list[Path]:
@@ -40,5 +24,5 @@ def save_mechanism_figures(comparison: Comparison, out_dir: Path, outputs: Outpu
 
 
 def _save_mechanism(comparison: Comparison, out_dir: Path, stem: str) -> list[Path]:
-    figure = MECHANISMS[stem].plot(comparison)
+    figure = MECHANISMS[stem](comparison)
     return [] if figure is None else save_figure(figure, out_dir, stem)

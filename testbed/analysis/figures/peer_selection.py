@@ -1,5 +1,7 @@
 """Plots of peer selection over time, showing how workers adapt to link changes."""
 
+from typing import NamedTuple
+
 import numpy as np
 import numpy.typing as npt
 import pandas as pd
@@ -112,27 +114,30 @@ def plot_peer_selection(
     return fig
 
 
-@escape_text
-def plot_slow_link(results: Results | Comparison) -> Figure | None:
-    """Plot the probability of choosing a peer across a slow link against time, next to that of uniform selection.
+class Avoidance(NamedTuple):
+    """A run whose policy avoids slow links."""
 
-    The figure shows the first finished run of the best-ranked algorithm whose policy clearly avoids slow links.
-    Return None if there is none.
-    """
-    comparison = Comparison.of(results)
+    run: Results
+    pulls: SlowPulls
+    lines: dict[str, pd.Series[float]]
+    """The planned probability that a pull crosses a slow link, by legend label."""
+    window: tuple[float, float]
+
+
+def find_avoidance(comparison: Comparison) -> Avoidance | None:
+    """Return the first finished run of the best-ranked algorithm whose policy clearly avoids slow links, if any."""
     planners = list_planning_algorithms(comparison.results)
     for label in comparison.ranking:
         run = select_run(comparison.results, label) if label in planners else None
         if run is None or (pulls := measure_slow_pulls(run)) is None:
             continue
-        lines = _trace_slow_peers(run, pulls)
-        if _shows_avoidance(_average_lines(lines), pulls, get_run_spec(run).horizon.time):
-            return _draw_slow_link(comparison, run, pulls, lines)
+        lines, horizon = _trace_slow_peers(run, pulls), get_run_spec(run).horizon.time
+        if _shows_avoidance(_average_lines(lines), pulls, horizon):
+            return Avoidance(run, pulls, lines, _get_window(pulls.slowdown, horizon))
     return None
 
 
 def _trace_slow_peers(run: Results, pulls: SlowPulls) -> dict[str, pd.Series[float]]:
-    """Return the planned probability that a pull crosses a slow link, by legend label."""
     by_worker = get_policies(run)
     lines = {}
     for worker, slow in pulls.slow_peers.items():
@@ -173,9 +178,13 @@ def _shows_avoidance(planned: pd.Series[float], pulls: SlowPulls, horizon: float
     return pulls.observed < pulls.uniform and reference - settled >= min_reduction
 
 
-def _draw_slow_link(
-    comparison: Comparison, run: Results, pulls: SlowPulls, lines: dict[str, pd.Series[float]]
-) -> Figure:
+@escape_text
+def plot_slow_link(results: Results | Comparison) -> Figure | None:
+    """Plot the probability of choosing a peer across a slow link against time, if `find_avoidance` finds a run."""
+    comparison = Comparison.of(results)
+    if (avoidance := find_avoidance(comparison)) is None:
+        return None
+    run, pulls, lines, (start, end) = avoidance
     spec = get_run_spec(run)
     slowdown = pulls.slowdown
     uniform = pulls.uniform
@@ -186,7 +195,6 @@ def _draw_slow_link(
         key = "The title counts the pulls in the shaded period"
     fig = create_screen_figure(run, title, 2.9, notes, key=key)
     (axes,) = paper.add_panels(fig, 1, 1)
-    start, end = _get_window(slowdown, spec.horizon.time)
     axes.set_xlim(start, end)
     colour = get_styles(comparison.results)[spec.algorithm.label].colour
     for (label, line), dash in zip(lines.items(), DASHES, strict=False):

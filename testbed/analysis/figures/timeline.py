@@ -3,7 +3,7 @@
 import math
 from dataclasses import replace
 from itertools import pairwise
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import pandas as pd
@@ -46,6 +46,7 @@ LANES = {
     "waiting": (PHASE_COLOURS["wait"], -0.4, 0.5),
     "sending to the server": (PHASE_COLOURS["transfer"], 0.17, 0.2),
     "receiving from the server": ("#BB5566", 0.17, 0.2),
+    "down": (RED, -0.4, 0.5),
 }
 """Colour, top and height of each kind of bar within a worker's row of the overlap figure."""
 OUTLINE_WIDTH = 0.3
@@ -120,50 +121,72 @@ def timeline(
     return fig
 
 
-@escape_text
-def plot_overlap(results: Results | Comparison) -> Figure | None:
-    """Plot the same few rounds of an algorithm that computes during its transfers and of one that waits for them.
+class OverlapPanel(NamedTuple):
+    """A few rounds of one algorithm."""
 
-    Both algorithms use a server. Return None if the experiment has no such pair.
+    name: str
+    behaviour: str
+    waiting: float
+    """Fraction of the time for which workers wait, over whole runs and all seeds."""
+    scope: str
+    """The seed, and the number of workers if some are omitted."""
+    selection: str
+    """Caption note on omitted workers."""
+    window: tuple[float, float]
+    lanes: dict[str, dict[str, Intervals]]
+    """The bars of each worker, by their key in `LANES`."""
+
+
+def list_overlap_panels(comparison: Comparison) -> list[OverlapPanel]:
+    """Return the same few rounds of an algorithm that computes during its transfers and of one that waits for them.
+
+    Both algorithms use a server. The list is empty if the experiment has no such pair.
     """
-    comparison = Comparison.of(results)
     runs = {label: run for label in comparison.ranking if (run := select_run(comparison.results, label)) is not None}
     if (pair := select_overlap_pair(runs)) is None:
-        return None
+        return []
     last = min(get_run_spec(runs[label]).horizon.time for label in pair)
     windows = [find_round_window(runs[label].replace(), last) for label in pair]  # a copy frees its tables
     start, end = max(windows, key=lambda window: window[1] - window[0])
-    activity = {}
-    selections = []
-    for label in pair:
-        activity[label], selection = _extract_sample(runs[label], start, end, MAX_OVERLAP_ROWS)
-        selections.append(selection)
     workers = set(get_run_spec(runs[pair[0]]).network.workers)
-    rows = {label: [node for node in window.busy if node in workers] for label, window in activity.items()}
     idle = 1 - comparison.worker_phases.groupby("algorithm")["compute"].mean().clip(upper=1)
-    first, second = (comparison.display_names[label] for label in pair)
-    title = f"Workers wait {idle[pair[0]]:.0%} of the time with {first}, and {idle[pair[1]]:.0%} with {second}"
+    panels = []
+    for label, verb in zip(pair, ("compute", "wait"), strict=True):
+        activity, selection = _extract_sample(runs[label], start, end, MAX_OVERLAP_ROWS)
+        lanes = {node: _find_lanes(activity, node, start, end) for node in activity.busy if node in workers}
+        scope = f"seed {runs[label].runs['seed'].iloc[0]}"
+        if len(lanes) < len(workers):
+            scope += f", {len(lanes)} of {len(workers):,} workers"
+        name, behaviour = comparison.display_names[label], f"workers {verb} during their transfers"
+        panels.append(OverlapPanel(name, behaviour, idle[label], scope, selection, (start, end), lanes))
+    return panels
+
+
+@escape_text
+def plot_overlap(results: Results | Comparison) -> Figure | None:
+    """Plot the panels of `list_overlap_panels`, or return None if there are none."""
+    comparison = Comparison.of(results)
+    if not (panels := list_overlap_panels(comparison)):
+        return None
+    first, second = panels
+    title = f"Workers wait {first.waiting:.0%} of the time with {first.name}"
+    title += f", and {second.waiting:.0%} with {second.name}"
     notes = [
         "Each worker has a wide bar for computation and a narrow bar for its messages in flight",
         "percentages are means over all workers, whole runs and all seeds",
-        *dict.fromkeys(selections),
+        *dict.fromkeys(panel.selection for panel in panels),
     ]
-    height = 1.3 + 0.2 * sum(map(len, rows.values()))
-    fig = create_screen_figure(comparison, title, height, notes, key="Percentages cover whole runs")
+    rows = [*first.lanes.values(), *second.lanes.values()]
+    fig = create_screen_figure(comparison, title, 1.3 + 0.2 * len(rows), notes, key="Percentages cover whole runs")
     grid = paper.add_panels(fig, 2, 1, sharex=True)
-    grid[0].set_xlim(start, end)
-    behaviours = "workers compute during their transfers", "workers wait during their transfers"
-    for axes, label, behaviour in zip(grid, pair, behaviours, strict=True):
-        _draw_lanes(axes, activity[label], rows[label])
-        note = f"seed {runs[label].runs['seed'].iloc[0]}"
-        if len(rows[label]) < len(workers):
-            note += f", {len(rows[label])} of {len(workers):,} workers"
-        name = elide(comparison.display_names[label], LABEL_SIZE, MAX_NAME_WIDTH)
-        paper.set_title(axes, f"{name}: {behaviour}", note=note)
+    grid[0].set_xlim(first.window)
+    for axes, panel in zip(grid, panels, strict=True):
+        _draw_lanes(axes, panel.lanes)
+        paper.set_title(axes, f"{elide(panel.name, LABEL_SIZE, MAX_NAME_WIDTH)}: {panel.behaviour}", note=panel.scope)
     grid[1].ticklabel_format(axis="x", useOffset=False)
     grid[1].set_xlabel("Time (s)", fontsize=LABEL_SIZE)
-    handles = [Patch(color=colour, label=kind) for kind, (colour, _, _) in LANES.items()]
-    if any(node in window.downtime for label, window in activity.items() for node in rows[label]):
+    handles = [Patch(color=colour, label=kind) for kind, (colour, _, _) in LANES.items() if kind != "down"]
+    if any("down" in row for row in rows):
         handles.append(Patch(label="down", **DOWN_STYLE))
     paper.add_legend(fig, handles, len(handles))
     return fig.figure
@@ -175,27 +198,30 @@ def _extract_sample(run: Results, start: float, end: float, max_workers: int) ->
     return extract_window(sample, start, end, MAX_MESSAGES), selection
 
 
-def _draw_lanes(axes: Axes, window: WindowActivity, workers: list[str]) -> None:
-    """Draw a row for each worker, with its computation above its transfers."""
-    start, end = axes.get_xlim()
+def _find_lanes(window: WindowActivity, worker: str, start: float, end: float) -> dict[str, Intervals]:
     messages = drop_control_messages(window.messages)
-    for row, worker in enumerate(workers):
-        sent = messages[messages["source"] == worker]
-        received = messages[messages["target"] == worker]
-        intervals = {
-            "waiting": merge_intervals([start], [end]),
-            "computing": window.busy[worker]["compute"],
-            "sending to the server": merge_intervals(sent["start"], sent["end"]),
-            "receiving from the server": merge_intervals(received["start"], received["end"]),
-        }
+    sent = messages[messages["source"] == worker]
+    received = messages[messages["target"] == worker]
+    lanes = {
+        "waiting": merge_intervals([start], [end]),
+        "computing": window.busy[worker]["compute"],
+        "sending to the server": merge_intervals(sent["start"], sent["end"]),
+        "receiving from the server": merge_intervals(received["start"], received["end"]),
+    }
+    if worker in window.downtime:
+        lanes["down"] = window.downtime[worker]
+    return lanes
+
+
+def _draw_lanes(axes: Axes, lanes: dict[str, dict[str, Intervals]]) -> None:
+    """Draw a row for each worker, with its computation above its transfers."""
+    for row, (worker, intervals) in enumerate(lanes.items()):
         for kind, times in intervals.items():
             colour, top, height = LANES[kind]
-            bars = _list_bars(times)
-            axes.broken_barh(bars, (row + top, height), color=colour, lw=OUTLINE_WIDTH, label=f"{worker} {kind}")
-        if (down := window.downtime.get(worker)) is not None:
-            axes.broken_barh(_list_bars(down), (row - 0.4, 0.5), label=f"{worker} down", **DOWN_STYLE)
-    axes.set_ylim(max(1, len(workers)) - 0.5, -0.5)
-    axes.set_yticks(np.arange(len(workers)) - 0.15, [shorten_site(worker) for worker in workers])
+            style = DOWN_STYLE if kind == "down" else {"color": colour, "lw": OUTLINE_WIDTH}
+            axes.broken_barh(_list_bars(times), (row + top, height), label=f"{worker} {kind}", **style)
+    axes.set_ylim(max(1, len(lanes)) - 0.5, -0.5)
+    axes.set_yticks(np.arange(len(lanes)) - 0.15, [shorten_site(worker) for worker in lanes])
 
 
 def _list_bars(intervals: Intervals) -> list[tuple[float, float]]:

@@ -101,6 +101,6 @@ def plot_update_shares(results: Results, summary: Summary) -> Chart | None:
     if table.shape[1] > MAX_ROWS:
         quantiles = {"minimum": 0, "10th percentile": 0.1, "median": 0.5, "90th percentile": 0.9, "maximum": 1}
         table = pd.DataFrame({name: table.quantile(level, axis=1) for name, level in quantiles.items()})
-    figure = plot_heatmap(table, "%{y}, %{x}: %{z:.3~r}%<extra></extra>", "%")
+    figure = plot_heatmap(table, "%{y}, %{x}: %{z:.3~r}%<extra></extra>")
     note = f"Percent of the accepted updates, mean over seeds. An equal share is {100 / shares.shape[1]:.3g}%."
     return Chart("shares", "Share of each worker", figure, note)

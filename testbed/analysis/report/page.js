@@ -80,7 +80,7 @@ function drawPage() {
     button.addEventListener("click", () => {
       const next = getVisible();
       if (!next.delete(label)) next.add(label);
-      show(next);
+      if (next.size) show(next);  // without any curve, the charts would close and move the legend from under the pointer
     });
     button.addEventListener("dblclick", () => show(getVisible().size === 1 && !hidden.has(label) ? allLabels : new Set([label])));
   }

@@ -92,7 +92,7 @@ def _plot_pairs(pulls: pd.DataFrame, workers: list[str], name: str, prefix: str)
     tables = {column: (100 * table.div(table.sum(axis=1), axis=0)).round() for column, table in tables.items()}
     charts, maximum = [], max(table.max().max() for table in tables.values())
     for column, table in tables.items():
-        figure = plot_heatmap(table.reindex(workers, columns=workers), "%{y} from %{x}: %{z}%<extra></extra>", "%")
+        figure = plot_heatmap(table.reindex(workers, columns=workers), "%{y} from %{x}: %{z}%<extra></extra>")
         note = "Percent of each worker's pulls (row) from each peer (column), over all seeds."
         charts.append(
             Chart(f"{prefix}-{column}", f"{name}: {column} pulls", figure.update_traces(zmax=maximum), note, False)

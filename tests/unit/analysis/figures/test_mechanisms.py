@@ -14,6 +14,7 @@ from testbed.analysis.figures.mechanisms import save_mechanism_figures
 from testbed.analysis.figures.peer_selection import plot_slow_link
 from testbed.analysis.figures.slow_pulls import measure_slow_pulls
 from testbed.analysis.figures.timeline import plot_overlap
+from testbed.analysis.report.mechanisms import plot_mechanisms
 from testbed.network.model import Channel, Link, Network, Site
 from testbed.record import load_results
 from testbed.record.run_dir import RunDir
@@ -91,6 +92,13 @@ def test_overlap_is_shown_beside_fedavg_over_the_same_rounds(tmp_path: Path) -> 
     np.testing.assert_allclose(bars["w1 computing"], rounds + np.array([1, 4]))
     np.testing.assert_allclose(bars["w1 sending to the server"], rounds + np.array([9, 10]))
 
+    _, chart = plot_mechanisms(Comparison(load_results(tmp_path, "demo")))
+    assert chart.title == "FedAvg: workers wait during their transfers" and "wait 70% of the time" in chart.note
+    (steps,) = chart.figure.select_traces({"name": "computing"})
+    assert list(zip(steps.y, steps.base - start, steps.x, strict=True)) == [
+        (row, time, 3) for row in (0, 1) for time in (1, 11, 21)
+    ]
+
 
 @pytest.mark.parametrize(("compute", "peer"), [((1, 9), "ps"), ((0, 10), "w0")], ids=["blocking", "decentralised"])
 def test_overlap_needs_an_overlapping_algorithm_with_a_server(
@@ -115,6 +123,9 @@ def test_slow_link_shows_both_ends_and_their_mean_probability(tmp_path: Path) ->
         "wb pulls from wa": [0.5, 0.3, 0.3],
         "uniform selection": [0.5, 0.5],
     }
+    (chart,) = plot_mechanisms(Comparison(load_results(tmp_path, "demo")))
+    assert {trace.name: list(trace.y) for trace in chart.figure.data} == lines
+    assert chart.figure.data[0].x == (0, 60, 120)
 
 
 def test_slow_link_needs_a_policy_during_the_slowdown(tmp_path: Path) -> None:
@@ -156,8 +167,8 @@ def test_longest_slowdown_joins_consecutive_changes_and_ends_with_the_run() -> N
 
 
 @pytest.mark.exhaustive
-def test_terminal_names_the_figure_and_report_embeds_it(tmp_path: Path) -> None:
+def test_terminal_names_the_figure_and_report_draws_it(tmp_path: Path) -> None:
     write_policies(tmp_path, 40)
     result = run_cli(tmp_path, "report", "demo")
     assert result.stdout.splitlines()[-2] == f"Use of the slow link: {tmp_path / 'demo/slow_link.png'}"
-    assert (tmp_path / "demo/report.html").read_text().count('src="data:image/png;base64,iVBOR') == 1
+    assert (tmp_path / "demo/report.html").read_text().count('id="slow-link"') == 1
