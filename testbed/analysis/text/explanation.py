@@ -86,7 +86,7 @@ def _describe_limit(comparison: Comparison, label: str, item: Bottleneck, brief:
         is_sampled = results.specs_by_label[label].algorithm.hyper.get("fraction", 1) != 1
         reason = ": its sampled workers rarely wait" if is_sampled else ": its workers rarely wait"
         if (1 - item.fraction) * MIN_SLOWDOWN <= 1:
-            reason = f", although it waits {item.fraction:.0%} of the time"
+            reason = f", although it waits {item.fraction:.0%} of {_name_period(comparison, label)}"
         return "compute" if brief else f"{name} is limited by compute{reason}."
     if item.cause == "samples":
         bound = ">" if math.isinf(comparison.ranking[label].time.value) else ""
@@ -143,8 +143,16 @@ def _describe_waiting(comparison: Comparison, label: str, item: Bottleneck) -> s
         total = 1 - phases["compute"][phases["algorithm"] == label].mean()
     if total - item.fraction > MIN_OTHER_WAITING:
         extent = "mostly" if 2 * item.fraction > total else "partly"
-        return f"waits {total:.0%} of the time, {extent}"
-    return f"waits {item.fraction:.0%} of the time"
+        return f"waits {total:.0%} of the whole run, {extent}"
+    return f"waits {item.fraction:.0%} of {_name_period(comparison, label)}"
+
+
+def _name_period(comparison: Comparison, label: str) -> str:
+    """Name the period that the fractions of an algorithm's bottleneck cover."""
+    row = comparison.ranking[label]
+    if row.timing:  # all steps are alike
+        return "the time"
+    return "the time (until the target)" if row.num_reached else "the whole run"
 
 
 def _name_cause(results: Results, item: Bottleneck, amounts: bool = True) -> tuple[str, str]:

@@ -1,5 +1,7 @@
 """Tests of the bottleneck on simulated runs that are built to have one cause."""
 
+import re
+
 import pytest
 
 from testbed.analysis.bottleneck.time_sampling import RunSampler
@@ -45,12 +47,22 @@ def test_straggler(tmp_path):
     assert describe_bottleneck(comparison, "ssgd", brief=True) == "straggler w2"
 
 
+def test_waiting_names_its_period(tmp_path):
+    """Steps of 100 ms alternate with a round trip of 50 ms. It falls to 0 long after the target is reached."""
+    network = {"events": [{"at": "10 s", "site": f"site{index}", "rtt": "0 ms"} for index in (1, 2, 3)]}
+    horizon = {"time": "20 s", "evaluate_every": "1 s", "target": "50%"}
+    comparison = compare(tmp_path, {**FAST, "rtt": "50 ms"}, network, horizon=horizon)
+    text = describe_bottleneck(comparison, "ssgd")
+    assert int(re.search(r"waits (\d+)% of the time \(until the target\)", text)[1]) == pytest.approx(33, abs=4)
+    assert 1 - comparison.worker_phases["compute"].mean() == pytest.approx(1 / 6, abs=0.02)
+
+
 def test_pipeline_bubble_is_not_straggling(tmp_path):
     """With S = 3 stages and M = 2 micro-batches, stages idle for (S - 1) / (M + S - 1) of the time."""
     comparison = compare(tmp_path, algorithms=[{"pipeline": {"layers": 3, "activation_bytes": 1, "micro_batches": 2}}])
     item = comparison.bottlenecks["pipeline"]
     assert item.fraction == pytest.approx(0.5, abs=0.03)
-    expected = f"Pipeline waits {item.fraction:.0%} of the time for other stages to compute."
+    expected = f"Pipeline waits {item.fraction:.0%} of the whole run for other stages to compute."
     assert describe_bottleneck(comparison, "pipeline") == expected
 
 
@@ -64,9 +76,8 @@ def test_slow_link_is_not_mistaken_for_a_straggler(tmp_path, scale):
     comparison = compare(tmp_path, links, workload={"payload": "250 kB", "scale": scale})
     item = comparison.bottlenecks["ssgd"]
     assert item.fraction == pytest.approx((2.092 - 0.1 * 2 / 3) / 2.192, abs=0.02)
-    expected = (
-        f"SSGD waits {2.092 / 2.192:.0%} of the time, mostly for bandwidth on the hub\N{EN DASH}site3 link (2 Mbit/s)."
-    )
+    link = "the hub\N{EN DASH}site3 link (2 Mbit/s)"
+    expected = f"SSGD waits {2.092 / 2.192:.0%} of the whole run, mostly for bandwidth on {link}."
     assert describe_bottleneck(comparison, "ssgd") == expected
 
 
@@ -173,7 +184,7 @@ def test_limits_other_than_links(tmp_path, cause):
     expected = 0.768 if cause.startswith("host throughput") else 0.8
     comparison = compare(tmp_path, horizon=SHORT, **LIMITS[cause])
     [(label, item)] = comparison.bottlenecks.items()
-    assert describe_bottleneck(comparison, label).endswith((f"of the time for {cause}.", f"mostly for {cause}."))
+    assert describe_bottleneck(comparison, label).endswith((f"of the whole run for {cause}.", f"mostly for {cause}."))
     assert item.fraction == pytest.approx(expected, abs=0.06)
 
 
@@ -186,7 +197,7 @@ def test_equal_waits_differ_in_what_limits_them(tmp_path):
     assert [item.fraction for item in items] == pytest.approx([1 / 3, 1 / 3], abs=0.04)
     waiting = 1 - blocking.worker_phases["compute"].mean()
     assert items[0].fraction == pytest.approx(waiting, abs=0.02)
-    expected = f"SSGD is limited by compute, although it waits {items[0].fraction:.0%} of the time."
+    expected = f"SSGD is limited by compute, although it waits {items[0].fraction:.0%} of the whole run."
     assert describe_bottleneck(blocking, "ssgd") == expected
 
 
