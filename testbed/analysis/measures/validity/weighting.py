@@ -16,6 +16,14 @@ def compute_sample_fractions(results: Results) -> dict[str, float]:
     return max(runs, key=compute_imbalance, default={})
 
 
+def compute_label_shift(results: Results) -> float:
+    """Return the total variation distance by which equal weights move the distribution of the training labels."""
+    counts = results.classes.pivot_table("samples", "label", "node", aggfunc="sum", fill_value=0, observed=True)
+    pooled = counts.sum(axis=1) / counts.to_numpy().sum()
+    equal = (counts / counts.sum()).mean(axis=1)
+    return float((pooled - equal).abs().sum() / 2)
+
+
 def compute_imbalance(fractions: dict[str, float]) -> float:
     """Return the total variation distance of the workers' fractions from equal ones."""
     return sum(abs(fraction - 1 / len(fractions)) for fraction in fractions.values()) / 2
