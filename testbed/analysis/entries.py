@@ -1,7 +1,7 @@
 """Each compared entry's settings, searched values and reference."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -41,6 +41,17 @@ def find_descriptions(results: Results) -> dict[str, AlgorithmDescription]:
             description = mark_derived(description, run.algorithm.copied_from)
         descriptions[label] = description or AlgorithmDescription()
     return descriptions
+
+
+def add_class_names(results: Results) -> Results:
+    """Name each custom algorithm as its class, if its label is that name in snake case and it has no display name."""
+    descriptions = find_descriptions(results)
+    named = {}
+    for (label, seed), run in results.specs.items():
+        name = descriptions[label].class_name if run.algorithm.file else ""
+        if not run.algorithm.display_name and name.lower() == label.replace("_", ""):
+            named[label, seed] = replace(run, algorithm=replace(run.algorithm, display_name=name))
+    return results.replace(specs={**results.specs, **named}) if named else results
 
 
 def describe_entries(configs: Sequence[Results]) -> list[EntryText]:

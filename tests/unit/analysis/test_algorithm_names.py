@@ -6,11 +6,14 @@ from pathlib import Path
 import pytest
 
 import algorithms
+import testbed as tb
 from testbed.analysis.algorithm_names import PUBLISHED_NAMES, get_display_names
 from testbed.analysis.comparison import Comparison, summarise, summarise_sweep
 from testbed.node.algorithm_loader import find_algorithm
 from testbed.record.results import Results, load_results
+from testbed.runner.reporting.stored_runs import compare_directory
 from testbed.spec.run import AlgorithmConfig
+from tests.support.cli import call_without_report
 from tests.support.result_factory import FakeRun
 
 pytestmark = pytest.mark.exhaustive
@@ -82,3 +85,24 @@ def test_builtins_declare_their_papers_hyperparameters(name: str) -> None:
     assert cls.published is not None or not names
     assert set(cls.search_space) <= set(cls.published or ()) <= names
     assert set(cls.extension_space) <= names - set(cls.published or ())
+
+
+@pytest.mark.slow
+def test_paper_spells_a_label_as_its_class(tmp_path: Path) -> None:
+    file = tmp_path / "fed_luar.py"
+    file.write_text("from algorithms.fedavg import FedAvg\n\nclass FedLUAR(FedAvg):\n    pass\n")
+    experiment = {
+        "name": "x",
+        "network": {"preset": "star", "workers": 2, "links": {"bandwidth": "100 Mbit/s", "rtt": "10 ms"}},
+        "workload": {"data": "digits", "model": "softmax", "batch_size": 16, "lr": 0.1},
+        "compute": {"step": "20 ms"},
+        "algorithms": [str(file), {"use": str(file), "label": "mine"}],
+        "horizon": {"time": "1 s", "evaluate_every": "0.5 s", "target": "50%"},
+    }
+    results = call_without_report(tb.run, experiment, engine="sim", results=tmp_path, jobs=1, progress=False)
+    comparison = compare_directory(tmp_path / "x-sim")
+    directory, _ = comparison.write_paper(main_only=True)
+    text = (directory / "results.tex").read_text()
+    assert "FedLUAR &" in text.replace("}", "") and "mine" in text and "luar" not in text
+    assert comparison.summary.display_names == {"fed_luar": "fed_luar", "mine": "mine"}
+    assert set(results.runs["algorithm"]) == {"fed_luar", "mine"}

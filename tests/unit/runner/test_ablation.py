@@ -68,7 +68,8 @@ def test_copy_lists_the_defaults_that_it_adds_or_changes(tmp_path: Path) -> None
     source = file.read_text().replace("    normalise: bool", "    carry: float = 0.0\n    normalise: bool")
     file.write_text(source.replace("Gt(0)] = 1.0", "Gt(0)] = 0.5"))
     defaults = {"carry": 0, "server_lr": 0.5}
-    assert describe_mine(tmp_path) == AlgorithmDescription("Derived from NBSync", False, defaults, is_derived=True)
+    expected = AlgorithmDescription("Derived from NBSync", False, defaults, is_derived=True, class_name="Mine")
+    assert describe_mine(tmp_path) == expected
 
 
 @pytest.mark.parametrize(
