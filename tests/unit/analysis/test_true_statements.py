@@ -153,7 +153,8 @@ def write_program(directory, packets):
     ],
 )
 def test_waits_of_a_program(tmp_path, packets, cause):
-    assert describe_bottleneck(write_program(tmp_path, packets), "ddp") == f"ddp waits 99% of the time for {cause}."
+    expected = f"ddp waits 99% of the time (until the target) for {cause}."
+    assert describe_bottleneck(write_program(tmp_path, packets), "ddp") == expected
 
 
 def test_figure_of_a_program(tmp_path):
