@@ -7,12 +7,12 @@ from itertools import count
 import numpy as np
 import pytest
 
-from testbed.api import PLAIN_SGD, Algorithm, ClientPool, select_clients
+from testbed.api import PLAIN_SGD, Algorithm, ClientPool, Traits, select_clients
 from testbed.engines.sim.trial import trial
 from testbed.node.algorithm_loader import load_algorithm
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.run import Compute, Failure, Workload
-from testbed.spec.traits import evaluate_traits
+from testbed.spec.traits import encode_traits, evaluate_traits
 from tests.sim.test_step_rates import cosine, make_run, train
 from tests.support.heterogeneous import build_random_star
 
@@ -154,6 +154,62 @@ def test_unequal_steps_do_not_add_up(tmp_path, combine):
     sums = train(run, lambda: (WithServer if combine == "server" else OwnLoop)((1, 5), combine))
     rates = [cosine((24 * version + 8 * step) / 200) for version in range(4) for step in (0, *range(5))]
     assert sums["w1"][4] == pytest.approx(sum(rates) / 2)
+
+
+class Undeclared(OwnLoop):
+    def get_traits(self):
+        return Traits()
+
+
+def train_undeclared(tmp_path, slowdown, schedule, family="", steps=(3, 3)):
+    """Return the sum of the rates in the model of the second round."""
+    run = make_run(tmp_path, "ssgd", schedule, {"time": "3 s"}, compute={"step": "100 ms", "slowdown": slowdown})
+    kind = type("Mine", (Undeclared,), {"family": family})
+    traits = encode_traits(evaluate_traits(kind, steps))
+    run = replace(run, algorithm=replace(run.algorithm, name="own", stored_traits=traits))
+    return train(run, lambda: kind(steps))["w1"][2]
+
+
+def test_undeclared_loop_is_refused_if_a_slow_worker_would_change_its_rates(tmp_path):
+    with pytest.raises(ValueError, match='family = "synchronous"'):
+        train_undeclared(tmp_path, [1, 3], {"lr_cosine": 200})
+
+
+@pytest.mark.parametrize(("slowdown", "family"), [([1, 1], ""), ([1, 3], "synchronous")])
+def test_loop_with_equal_speeds_or_a_family_has_the_rates_of_its_steps(tmp_path, slowdown, family):
+    expected = sum(cosine(8 * step / 200) for step in range(6))
+    assert train_undeclared(tmp_path, slowdown, {"lr_cosine": 200}, family) == pytest.approx(expected)
+
+
+@pytest.mark.parametrize(
+    ("schedule", "options"),
+    [
+        ({"lr_cosine": "100%"}, {}),
+        ({"lr_cosine": 200}, {"family": "asynchronous"}),
+        ({"lr_cosine": 200}, {"steps": (6, 2)}),
+    ],
+    ids=["time", "asynchronous", "steps by speed"],
+)
+def test_loop_that_follows_time_is_not_refused(tmp_path, schedule, options):
+    assert train_undeclared(tmp_path, [1, 3], schedule, **options) > 0
+
+
+def test_rate_that_is_read_early_but_not_applied_is_harmless(tmp_path):
+    class Accumulating(Algorithm):
+        async def worker(self, node):
+            model = node.initial_model()
+            for version in count(1):
+                await node.gradient(model)
+                gradient = await node.gradient(model)
+                node.log("rate", node.lr)
+                total = await node.all_reduce(node.workers, "gradient", gradient.vector)
+                model -= node.lr * total / 2
+                node.snapshot(model, version)
+
+    compute = {"step": "100 ms", "slowdown": [1, 3]}
+    run = make_run(tmp_path, "ssgd", {"lr_cosine": 200}, {"time": "3 s"}, compute=compute)
+    run = replace(run, algorithm=replace(run.algorithm, name="own", stored_traits={}))
+    assert train(run, lambda: Accumulating(None))["w1"][2] == pytest.approx(cosine(8 / 200) + cosine(24 / 200))
 
 
 @pytest.mark.parametrize("failed", ["w2", "server"])
