@@ -30,7 +30,7 @@ def get_display_names(results: Results, *others: Results) -> dict[str, str]:
                 configs[label].append(run.algorithm)
     # Keep suffixes such as " (earlier)", which mark runs that are not pooled.
     names = {
-        label: label.replace(items[0].label, format_algorithm(items), 1) if items else label
+        label: label.replace(items[0].label, format_algorithm(items), 1) if items else PUBLISHED_NAMES.get(label, label)
         for label, items in configs.items()
     }
     counts = Counter(names.values())

@@ -131,7 +131,8 @@ def test_interrupt_stops_remote_runs(project: Path, cluster: DaskCluster) -> Non
     assert wait_until(lambda: bool(list_blocked_pids(project)), 120)
     first.interrupt()
     code, _, stderr = first.wait()
-    assert (code, stderr) == (130, "interrupted; finished runs are kept. Rerun the command to resume\n")
+    message, _, _ = stderr.partition("Partial result, from ")  # other runs may have finished by now
+    assert (code, message) == (130, "interrupted; finished runs are kept. Rerun the command to resume\n")
     assert wait_until(lambda: not cluster.list_tasks() and not cluster.workdirs, 30)
     assert not any(Path(f"/proc/{pid}").exists() for pid in list_blocked_pids(project))
     failed = [path.read_text() for path in (project / "results").glob("**/FAILED")]

@@ -195,7 +195,10 @@ def test_resumes_after_interrupt(project: Path, signum: signal.Signals, to_group
     first = Command(project)
     wait_for((project / "entered").exists)
     first.interrupt(signum, to_group)
-    assert first.wait() == (130, WARNINGS + INTERRUPTED + KEPT.format("stuck"))
+    code, stderr = first.wait()
+    notes, _, command = stderr.partition("Partial result, from 1 of 4 runs (1 of 2 algorithms): ")
+    assert (code, notes) == (130, WARNINGS + INTERRUPTED + KEPT.format("stuck"))
+    assert command.endswith("testbed report results/x\n")
     assert len(pd.read_parquet(run_dirs["stuck", 1].table_path("metrics")))
     wait_for(lambda: first.list_processes() == [])
     assert run_dirs["ssgd", 1].done

@@ -81,7 +81,9 @@ def _describe_group(group: Sequence[tuple[str, Caveat]], num_configs: int, commo
     scope, caveat = group[0]
     if get_kind(caveat.kind).shows_last:
         scope, caveat = group[-1]
-    if sum(other == caveat for _, other in group) >= num_configs:
+    if caveat.kind == "excluded":  # it counts and lists the runs of one configuration
+        caveat = replace(caveat, details=tuple(f"With {own}: {line}" for own, item in group for line in item.details))
+    elif sum(other == caveat for _, other in group) >= num_configs:
         return caveat
     if len(group) > 1:
         scope += f" (similarly in {format_count(len(group) - 1, 'other configuration')})"

@@ -7,10 +7,12 @@ import pytest
 
 import testbed as tb
 from docs.generators.publishing import publish
+from testbed.record.annotations.selection import Selection, write_selection
 from testbed.record.caveat import format_partial_note
 from testbed.runner.events import Listener
 from tests.support.cli import print_comparison, run_cli
 from tests.support.edited_project import Project
+from tests.support.result_factory import FakeRun
 from tests.support.web_server import read_loaded, serve_results
 
 MATRIX = {"network.links.rtt": ["20 ms", "40 ms"]}
@@ -113,6 +115,16 @@ def test_every_output_counts_runs_that_never_started(tmp_path, matrix, count):
         for path in ("", "x/"):  # the interrupted process is still alive, as in a notebook
             page = read_loaded(url + path)
             assert f"{mark}. " in page and "runs ended" not in page
+
+
+def test_missing_runs_of_a_sweep_name_their_configuration(tmp_path):
+    for case in "ab":
+        directory = tmp_path / f"case={case}"
+        FakeRun("ssgd", 1, [(10.0, 0.4), (50.0, 0.81)], experiment=directory.name).write(tmp_path)
+        write_selection(directory, Selection(planned={"ssgd": (1,), "fedavg": (1,)}))
+    text = " ".join(str(tb.load(tmp_path)).split())
+    assert text.startswith("Partial result, from 2 of 4 runs (1 of 2 algorithms). SSGD reaches 80% in 2 of the 2 ")
+    assert "With case=a (similarly in 1 other configuration): Not shown: 1 of 2 runs: FedAvg seed 1" in text
 
 
 @pytest.mark.exhaustive
