@@ -31,7 +31,8 @@ def serve(
     ] = None,
 ) -> None:
     """Browse results and active runs in a web interface."""
-    if not results.is_dir():
+    is_awaited = results == DEFAULT_RESULTS and not os.path.lexists(results)  # the first experiment creates it
+    if not is_awaited and not results.is_dir():
         raise UserError(f"{results} is not a directory; run an experiment first, or pass its results directory")
     for name in allow_host or ():
         if not re.fullmatch(r"[\w.*-]+", name):

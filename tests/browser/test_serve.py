@@ -1,6 +1,11 @@
 """Tests for the pages of `testbed serve` in Chromium, at laptop and phone widths."""
 
+import os
+import signal
+import subprocess
+import sys
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -10,11 +15,21 @@ from testbed.record.progress import Progress
 from testbed.record.progress_file import Reporter
 from testbed.record.run_dir import RunDir
 from tests.browser.pages import LAPTOP, PHONE, TIMEOUT_MS, MonitoredPage
+from tests.support.cli import run_without_report
+from tests.support.edited_project import MINE, Project
+from tests.support.orphans import ROOT
 from tests.support.result_factory import FakeRun, make_run_spec, write_demo_results
+from tests.support.timeout import TIMEOUT
 from tests.support.web_server import serve_results
+from tests.virtual.conftest import kernel as kernel  # noqa: PLC0414 (a fixture)
 
 HTML_LABEL = "<b onclick=alert(1)>"
 """Algorithm label that must be escaped."""
+HOLD = """
+        while len(list(Path(__file__).parent.glob("results/x/*/*/*/DONE"))) >= 2:
+            time.sleep(0.05)
+"""
+"""Lines that keep the third run of a sweep from ending."""
 
 
 @pytest.fixture(scope="module")
@@ -146,4 +161,105 @@ def test_filters_match_the_cards(browser, tmp_path):
         page.evaluate("history.back()")
         page.wait_for_url(address)
         expect(page.get_by_label("Algorithm")).to_have_value("")
+        page.close()
+
+
+@contextmanager
+def start_command(directory: Path, *arguments: str) -> Iterator[subprocess.Popen[str]]:
+    command = [sys.executable, "-m", "testbed", *arguments]
+    env = os.environ | {"PYTHONPATH": str(ROOT)}
+    with subprocess.Popen(
+        command, cwd=directory, env=env, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+        preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),  # noqa: PLW1509 (a background job ignores it)
+    ) as process:  # fmt: skip
+        try:
+            yield process
+        finally:
+            process.terminate()
+
+
+def test_sweep_is_partial_while_it_runs_and_after_ctrl_c(browser: Browser, tmp_path: Path) -> None:
+    project = Project(tmp_path, algorithms=[MINE], matrix={"network.links.rtt": ["20 ms", "40 ms", "60 ms", "80 ms"]})
+    source = (tmp_path / MINE).read_text().replace("node):\n", f"node):{HOLD}")
+    (tmp_path / MINE).write_text(f"import time\nfrom pathlib import Path\n{source}")
+    mark = "Partial result, from 2 of 4 runs (2 of 4 configurations)."
+    tab = MonitoredPage(browser, PHONE)
+    page = tab.page
+    with serve_results(project.root.parent) as address, start_command(tmp_path, "run", "x.yaml", "-j", "1") as command:
+        page.goto(address)
+        expect(page.locator("main")).to_contain_text("No results yet")
+        expect(page.locator("article")).to_contain_text("2 of 4 runs ended", timeout=5 * TIMEOUT_MS)
+        page.get_by_role("link", name="x", exact=True).click()
+        expect(page.locator(".headline")).to_contain_text(mark, timeout=TIMEOUT_MS)
+        expect(page.locator(".headline")).to_contain_text("reaches 60% in 2 of the 2 configurations compared")
+        expect(page.locator("#progress")).to_contain_text("2 of 4 runs ended")
+        expect(page.locator("#progress")).to_be_in_viewport()
+        expect(page.locator("article .running")).to_have_text("Running", timeout=TIMEOUT_MS)
+        for state in ("1 running", "1 done"):
+            page.locator("article", has_text=state).first.locator("h2 a").click()
+            expect(page.locator(".running")).to_contain_text("Whole sweep: 2 of 4 runs ended")
+            page.go_back()
+
+        command.send_signal(signal.SIGINT)
+        assert "Partial result, from 2 of 4 runs" in command.communicate(timeout=TIMEOUT)[0]
+        expect(page.locator(".running")).to_have_count(0, timeout=TIMEOUT_MS)
+        expect(page.locator(".headline")).to_contain_text(mark)
+        expect(page.locator("#sweep .error")).to_contain_text("With rtt=", timeout=TIMEOUT_MS)
+        page.goto(address)
+        expect(page.locator("article")).to_contain_text(mark, timeout=TIMEOUT_MS)
+        for count in ("2 done", "1 stopped", "1 not started"):
+            expect(page.locator("article")).to_contain_text(count)
+        assert tab.get_spare_width() >= 0 and tab.errors == []
+        page.close()
+
+
+def test_shows_an_emulated_experiment_as_complete(browser: Browser, tmp_path: Path, kernel: Path) -> None:
+    project = Project(tmp_path, engine="virtual")
+    result = run_without_report(tmp_path, "x.yaml")
+    assert result.returncode == 0, result.stderr
+    with serve_results(project.root.parent) as address:
+        tab = MonitoredPage(browser, LAPTOP)
+        page = tab.page
+        for path in ("", "x/", "x/ssgd/", "x/ssgd/seed=1/"):
+            page.goto(address + path)
+            expect(page.locator("main")).to_contain_text("60%", timeout=TIMEOUT_MS)
+            expect(page.locator("figure").first.locator("path.curve")).to_have_count(1 if "ssgd" in path else 2)
+            for text in ("Partial", "Not shown", "not started", "Simulated"):
+                expect(page.locator("main")).not_to_contain_text(text)
+        expect(page.locator(".headline")).to_contain_text("SSGD reaches 60% in")
+        assert tab.errors == []
+        page.close()
+
+
+def test_serves_an_empty_directory_and_says_when_it_has_stopped(browser: Browser, tmp_path: Path) -> None:
+    page = MonitoredPage(browser, LAPTOP).page
+    with start_command(tmp_path, "serve", "--port", "0") as command:
+        assert command.stdout
+        page.goto(command.stdout.readline().split()[0])
+        expect(page.locator("main")).to_contain_text("No results yet")
+        page.evaluate("refresh()")
+        expect(page.locator("#offline")).to_be_hidden()
+        assert not list(tmp_path.iterdir())
+    expect(page.get_by_text("no longer updates")).to_be_in_viewport(timeout=TIMEOUT_MS)
+    page.close()
+
+
+def test_refresh_keeps_the_focus(browser: Browser, tmp_path: Path) -> None:
+    FakeRun("ssgd", 1, [(10.0, 0.4), (50.0, 0.81)]).write(tmp_path)
+    with serve_results(tmp_path) as address:
+        page = MonitoredPage(browser, LAPTOP).page
+        controls = [
+            ("", page.get_by_label("Compare demo")),
+            ("", page.get_by_role("link", name="demo", exact=True)),
+            ("", page.locator("[id^=runs] > summary")),
+            ("demo/", page.get_by_role("region", name="Runs").get_by_role("button", name="Time to 80%")),
+        ]
+        for seed, (path, control) in enumerate(controls, 2):
+            page.goto(address + path)
+            control.focus()
+            element = control.element_handle()
+            FakeRun("ssgd", seed, [(10.0, 0.4), (50.0, 0.81)]).write(tmp_path)
+            page.evaluate("refresh()")
+            assert not element.evaluate("element => element.isConnected")
+            expect(control).to_be_focused()
         page.close()

@@ -20,8 +20,9 @@ from testbed.errors import UserError
 from testbed.listing import format_count
 from testbed.network.scaling import scale_network
 from testbed.record.caveat import Caveat, select_caveats
+from testbed.record.completeness import Scope, check_completeness, read_scope
 from testbed.record.progress_file import estimate_last_end
-from testbed.record.symlinks import SWEEP_FILES, is_inside
+from testbed.record.symlinks import SWEEP_FILES, check_symlinks, is_inside
 from testbed.runner.reporting.axis_values import find_axis_values
 from testbed.runner.reporting.generated_files import read_partial_note
 from testbed.runner.tuner.tuning_trials import TRIALS_DIR
@@ -84,7 +85,7 @@ class Card:
     @property
     def problems(self) -> list[Caveat]:
         """The errors and warnings about the finished runs."""
-        return list_problems([entry for entry in self.experiments if entry.data.summary], self.sweep)
+        return list_problems([entry for entry in self.experiments if entry.data.summary or self.sweep], self.sweep)
 
     @property
     def legend(self) -> list[LineStyle]:
@@ -146,7 +147,7 @@ class ResultIndex:
         summaries = {path: task.result() for path, task in futures.items() if task.done() and not task.cancelled()}
         complete = len(summaries) == sum(bool(group.runs) for group in groups.values())
         key = tuple((run.path, run.mtime_ns) for group in groups.values() for run in [*group.runs, *group.trials])
-        key += ((entry, entry.stat().st_mtime_ns),)  # sweep.csv is written after the runs
+        key += tuple((path, path.stat().st_mtime_ns) for path in (entry, *groups))  # the plan, and sweep.csv
         cached_key, card = self._cards.get(entry, (None, None))
         if card is None or cached_key != key or not complete:
             experiments = {
@@ -158,6 +159,12 @@ class ResultIndex:
                 self._cards[entry] = key, card
         location = entry.relative_to(self.root).as_posix()
         return replace(card, path=location, report=_find_report(entry), partial_note=read_partial_note(entry))
+
+    def describe_progress(self, path: Path) -> tuple[str, ...]:
+        """Return the status lines of the experiment or sweep in `path`, or of the sweep to which it belongs."""
+        if "=" in path.name and path != self.root:
+            return tuple(f"Whole sweep: {line}" for line in self.describe_progress(path.parent))
+        return _describe_progress(path, self.find_experiments(path))
 
     def read(self, path: Path, detail: Detail = Detail.BRIEF) -> Iterator[Experiment]:
         """Yield the experiment in `path`, if any, or each configuration of a sweep. See `load_summary`."""
@@ -193,13 +200,35 @@ class ResultIndex:
             data or PageData(""),
             (data.curves if data else ()) or (build_live_curves(group.runs) if data or active else ()),
             next(iter(specs.values()), None),
-            tuple(describe_active_commands([*group.runs, *group.trials]))
-            if active or _any_active(group.trials)
-            else (),
+            _describe_progress(path, {path: group}) if active or _any_active(group.trials) else (),
             _find_report(path),
             names | dict(data.summary.display_names if data and data.summary else {}),
             partial_note=read_partial_note(path),
         )
+
+
+def _read_scope(path: Path) -> Scope:
+    try:
+        check_symlinks(path)
+        return read_scope(path)
+    except OSError, UserError:  # reported when the results are loaded
+        return Scope()
+
+
+def _describe_progress(path: Path, groups: _RunsByDir) -> tuple[str, ...]:
+    """Return a line for each active command. One that executes only some runs is followed by the count of all."""
+    runs = [run for group in groups.values() for run in group.runs]
+    started = [*runs, *(run for group in groups.values() for run in group.trials)]
+    if "=" in path.name:  # the command's other runs are in other configurations
+        return ("Running",) if _any_active(started) else ()
+    # The process of an interrupted command may live on, as in a notebook.
+    interrupted = {run.report.owner for run in started if run.report and run.outcome == "stopped"}
+    current = [run for run in started if run.report and run.report.owner not in interrupted]
+    lines = tuple(describe_active_commands(current))
+    batch_sizes = {run.report.owner.num_runs for run in runs if run.active and run.report}
+    if lines and batch_sizes and len((scope := _read_scope(path)).runs) > max(batch_sizes):
+        lines += (f"{len(scope.list_finished()):,} of all {len(scope.runs):,} runs have finished",)
+    return lines
 
 
 def _find_report(path: Path) -> str:
@@ -239,14 +268,18 @@ def build_sweep(root: Path, experiments: Iterable[Experiment]) -> SweepSummary |
         return None
     configs = tuple((axes, finished[name]) for name, axes in values.items())
     curves = join_measurements([(axes, pages[name].link) for name, axes in values.items()])
-    return SweepSummary(root.name, configs, bandwidth_curves=curves)
+    notes = check_completeness((path for page in pages.values() for path in page.outcomes), _read_scope(root))
+    return SweepSummary(root.name, configs, bandwidth_curves=curves, own_caveats=notes)
 
 
 def list_problems(experiments: Sequence[Experiment], sweep: SweepSummary | None) -> list[Caveat]:
     """Return the errors and warnings of several experiments. Those of a sweep name their configurations."""
-    problems = [caveat for entry in experiments for caveat in entry.problems]
     if sweep is None:
-        return list(dict.fromkeys(problems))
+        return list(dict.fromkeys(caveat for entry in experiments for caveat in entry.problems))
+    problems = []
+    for entry in experiments:
+        scope = "" if entry.data.summary else f"With {Path(entry.path).name}: "
+        problems += [replace(caveat, text=scope + caveat.text) for caveat in entry.problems]
     stored = {caveat for _, summary in sweep.configs for caveat in summary.caveats}
     return [*select_caveats(sweep.caveats), *dict.fromkeys(caveat for caveat in problems if caveat not in stored)]
 
@@ -261,11 +294,10 @@ def format_directory_headline(path: Path, sweep: SweepSummary) -> str:
 def _build_card(entry: Path, groups: _RunsByDir, experiments: Mapping[Path, Experiment], loaded: bool) -> Card:
     runs = [run for group in groups.values() for run in group.runs]
     trials = [run for group in groups.values() for run in group.trials]
-    status_lines, items = tuple(describe_active_commands([*runs, *trials])), tuple(experiments.values())
-    if "=" in entry.name and not _any_active([*runs, *trials]):  # the command's other runs are in other configurations
-        status_lines = ()
+    status_lines, items = _describe_progress(entry, groups), tuple(experiments.values())
     specs = [spec for item in items for spec in (item.spec, *item.data.specs.values()) if spec]
     labels, outcomes, stage = {run.label for run in runs}, [run.outcome for run in runs], Stage.parse(entry.name)
+    outcomes += ["not started" for path in _read_scope(entry).runs if not path.exists()]
     is_final = loaded and not status_lines
     sweep = None
     if is_final and not (entry in groups and groups[entry].runs):  # a sweep's own directory has only trials

@@ -31,6 +31,7 @@ from testbed.analysis.tables import Table
 from testbed.analysis.text.axis_labels import format_axis
 from testbed.analysis.text.final_scores.sites import build_site_table
 from testbed.record.annotations.selection import describe_omitted
+from testbed.record.caveat import find_partial
 from testbed.record.masked_files import mask_file
 from testbed.record.run_dir import RunDir
 from testbed.record.symlinks import is_inside
@@ -84,6 +85,7 @@ def create_app(root: Path, hosts: Sequence[str]) -> Starlette:
 class _Pages:
     def __init__(self, index: ResultIndex) -> None:
         self._index = index
+        self._sweeps: dict[Path, tuple[SweepSummary | None, Sequence[Experiment]]] = {}
         directory = files(__package__) / "pages"
         assets = {
             kind: read_shared_asset(kind) + (directory / f"page.{kind}").read_text("utf-8") for kind in ("css", "js")
@@ -100,6 +102,8 @@ class _Pages:
 
     def serve_path(self, request: Request) -> Response:
         """Serve a file, or the page of a run, an algorithm, an experiment, a sweep or any other directory."""
+        if not request.path_params["path"] and not self._index.root.exists():
+            return self._render_overview(request, self._index.root)
         path = self._resolve(request.path_params["path"])
         if path.is_file():
             return _serve_file(path)
@@ -123,7 +127,9 @@ class _Pages:
         visible = [card for card in cards if card.matches(network, algorithm, query)]
         selected, experiments = params.getlist("experiment"), [item for card in cards for item in card.experiments]
         num_loading = sum(not card.loaded for card in cards)
-        sweep = None if num_loading else build_sweep(directory, experiments)
+        is_sweep = bool(cards) and all("=" in card.name for card in cards)
+        progress = self._index.describe_progress(directory) if is_sweep else ()
+        sweep, summarised = self._summarise_sweep(directory, experiments, bool(progress), bool(num_loading))
         shows_runs = bool(sweep) or params.get("view") == "runs"
         if sweep:
             order = [id(summary) for _, summary in sweep.configs]
@@ -134,7 +140,8 @@ class _Pages:
             request, "overview.html.j2",
             title="Results" if directory == self._index.root else directory.name,
             cards=visible,
-            sweep=sweep and _describe_sweep(directory, sweep, experiments),
+            sweep=sweep and _describe_sweep(directory, sweep, summarised, bool(progress)),
+            progress=progress,
             view=params.get("view", ""),
             runs=build_run_table(listed, _get_root_url(request), algorithm),
             stages=self._list_stages(directory),
@@ -146,8 +153,17 @@ class _Pages:
             hidden_selected=sorted(set(selected) - {card.path for card in visible}),
             files=_list_directory(directory, self._index.root, {card.path.rpartition("/")[2] for card in cards}),
             num_loading=num_loading,
-            live=not cards or any(card.status_lines or not card.loaded for card in cards),
+            live=not cards or bool(progress) or any(card.status_lines or not card.loaded for card in cards),
         )  # fmt: skip
+
+    def _summarise_sweep(
+        self, directory: Path, experiments: Sequence[Experiment], is_active: bool, is_loading: bool
+    ) -> tuple[SweepSummary | None, Sequence[Experiment]]:
+        """Return the summary of a sweep and its configurations. The previous one stays until there is another."""
+        sweep = build_sweep(directory, experiments) if is_active or not is_loading else None
+        if sweep or not (is_active or is_loading):
+            self._sweeps[directory] = sweep, experiments
+        return self._sweeps.get(directory, (None, ()))
 
     def compare(self, request: Request) -> Response:
         """Serve the comparison of the selected experiments."""
@@ -163,6 +179,8 @@ class _Pages:
             detail = Detail.FULL
         experiments = [entry for path in paths for entry in self._index.read(path, detail)]
         experiments = experiments[:1] if directory else experiments  # without any that are nested in it
+        if directory and experiments:  # a configuration changes for as long as its sweep runs
+            experiments = [replace(experiments[0], status_lines=self._index.describe_progress(paths[0]))]
         algorithm = directory.name if directory and directory not in paths else params.get("algorithm", "")
         plots = list_plots(experiments) if directory else {key: AXES[key][0] for key in AXES if key != "energy"}
         plot = plot if plot in plots else "time"
@@ -251,10 +269,12 @@ def _get_root_url(request: Request) -> str:
     return "../" * (request.url.path.count("/") - 1) or "./"
 
 
-def _describe_sweep(directory: Path, sweep: SweepSummary, experiments: Sequence[Experiment]) -> dict[str, Any]:
+def _describe_sweep(
+    directory: Path, sweep: SweepSummary, experiments: Sequence[Experiment], is_active: bool
+) -> dict[str, Any]:
     """Return the template variables for the results of a sweep."""
     charts = plot_sweep_panels(sweep)
-    is_active = any(entry.status_lines for entry in experiments)
+    is_figure_current = not is_active and (read_partial_note(directory) or not find_partial(sweep.caveats))
     by_summary = {id(entry.data.summary): entry for entry in experiments}
     configs = [(values, by_summary[id(summary)]) for values, summary in sweep.configs]
     sites = [entry.data.sites._replace(axis_values=values) for values, entry in configs if entry.data.sites]
@@ -265,7 +285,7 @@ def _describe_sweep(directory: Path, sweep: SweepSummary, experiments: Sequence[
         "omitted": describe_omitted(directory, [run.path for entry in experiments for run in entry.runs]),
         "report": (directory / "report.html").is_file(),
         "partial_note": read_partial_note(directory),
-        "figure": (directory / "sweep.png").is_file() and not is_active,
+        "figure": (directory / "sweep.png").is_file() and is_figure_current,
         "charts": charts,
         "legend": list(merge_legends(charts).values()),
         "job_table": build_job_table(sweep.configs),
@@ -314,7 +334,7 @@ def _list_directory(
 ) -> list[tuple[str, int | None]]:
     """Return the name and size of each visible entry. Directories have no size."""
     entries: list[tuple[str, int | None]] = []
-    for path in sorted(directory.iterdir()):
+    for path in sorted(directory.glob("*")):
         if path.is_symlink() and not is_inside(path, root):
             continue
         if not path.name.startswith(".") and path.name not in exclude and is_addressable(Path(path.name)):

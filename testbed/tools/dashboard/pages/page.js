@@ -1,4 +1,4 @@
-// Refreshes the page in place, preserving checkboxes, expanded sections and sort orders.
+// Refreshes the page in place, preserving checkboxes, expanded sections, sort orders and the focus.
 function copyState(from, to) {
   for (const box of from.querySelectorAll("input[type=checkbox]")) {
     for (const other of to.querySelectorAll("input[type=checkbox]")) if (other.value === box.value) other.checked = box.checked;
@@ -21,6 +21,18 @@ function updateChildren(parent, fresh) {
   else parts.forEach((part, index) => { if (!part.isEqualNode(newParts[index])) part.replaceWith(newParts[index]); });
 }
 
+// Returns a function that gives the focus to the element that has replaced the focused one.
+function saveFocus() {
+  const focused = document.activeElement;
+  const anchor = focused.closest("[id]")?.id;
+  // The text of a summary has counts, which change.
+  const getName = (element) => element.matches("summary") || (element.href ?? element.ariaLabel ?? element.textContent);
+  const listPeers = () => [...document.getElementById(anchor)?.querySelectorAll(focused.tagName) ?? []];
+  const listNamesakes = () => listPeers().filter((element) => getName(element) === getName(focused));
+  const index = listNamesakes().indexOf(focused);
+  return () => listNamesakes()[index]?.focus({ preventScroll: true });
+}
+
 // Shows the filters that the cards were selected with. After Back, a browser keeps the values that led away.
 function showFilters(fields) {
   const query = new URLSearchParams(location.search);
@@ -31,22 +43,27 @@ let lastHtml = "";
 
 async function refresh() {
   if (document.hidden) return;
-  const text = await (await fetch(location.href)).text();
+  const response = await fetch(location.href).catch(() => null);
+  const isServed = response !== null && response.status < 500;  // a proxy answers for a server that has stopped
+  document.getElementById("offline").hidden = isServed;
+  const text = isServed ? await response.text() : lastHtml;
   if (text === lastHtml) return;
   lastHtml = text;
   const fresh = new DOMParser().parseFromString(text, "text/html");
   document.body.dataset.interval = fresh.body.dataset.interval;
   copyState(document, fresh);
+  const restoreFocus = saveFocus();
   for (const part of document.querySelectorAll("main, [data-live]")) {
     const other = fresh.getElementById(part.id);
     if (other) updateChildren(part, other);
   }
   fitTables();
+  restoreFocus();
   showFilters("select");
 }
 
 function scheduleRefresh() {
-  setTimeout(() => refresh().catch(() => {}).finally(scheduleRefresh), 1000 * document.body.dataset.interval);  // the server may have stopped
+  setTimeout(() => refresh().catch(() => {}).finally(scheduleRefresh), 1000 * document.body.dataset.interval);  // a response may break off
 }
 
 scheduleRefresh();
