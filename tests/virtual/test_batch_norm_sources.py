@@ -62,5 +62,7 @@ def test_scores_do_not_depend_on_unavailable_data(request, tmp_path, engine):
         pd.testing.assert_series_equal(alike["loss"], shifted["loss"])
         assert shifted["accuracy"].iloc[-1] > 0.9
     own_data = np.random.default_rng(0).normal(size=(200, 2))
-    saved = torch.load(run_dirs[1].path / MODEL_FILE)["0.running_mean"]
-    np.testing.assert_allclose(saved, own_data.mean(axis=0), atol=1e-5)
+    alike, shifted = (torch.load(run_dir.path / MODEL_FILE)["0.running_mean"] for run_dir in run_dirs[:2])
+    assert torch.equal(alike, shifted)
+    # The statistics come from training batches, which do not add up to whole epochs.
+    np.testing.assert_allclose(shifted, own_data.mean(axis=0), atol=0.02)
