@@ -2,8 +2,8 @@
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import replace
-from typing import TYPE_CHECKING
+from dataclasses import MISSING, fields, replace
+from typing import TYPE_CHECKING, Any
 
 from testbed.node.algorithm_loader import find_algorithm, make_algorithm
 from testbed.record.annotations.descriptions import AlgorithmDescription
@@ -77,6 +77,13 @@ def describe_builtin(config: AlgorithmConfig) -> AlgorithmDescription | None:
     if config.file or config.programs or config.name not in PUBLISHED_NAMES:
         return None
     return AlgorithmDescription.of(find_algorithm(config))
+
+
+def get_defaults(config: AlgorithmConfig) -> dict[str, Any]:
+    """Return the defaults of all hyperparameters of a built-in algorithm, and none for any other entry."""
+    if config.is_custom:
+        return {}
+    return {item.name: item.default for item in fields(find_algorithm(config).Hyper) if item.default is not MISSING}
 
 
 def mark_derived(description: AlgorithmDescription, original: str) -> AlgorithmDescription:

@@ -24,6 +24,7 @@ from testbed.analysis.text.link_speed import format_bandwidth
 MAX_PANELS = 12
 MARGIN = 1.25
 """Factor by which the time axis extends beyond the data."""
+MISSED_NOTE = "Triangles at the top: target not reached"
 
 
 @dataclass(frozen=True)
@@ -114,7 +115,7 @@ def plot_sweep(sweep: SweepSummary, styles: Mapping[str, tuple[str, str]]) -> tu
     if is_time and sweep.plots_scores and num_seeds > 1:
         notes.insert(0, "Markers show the mean over seeds.")
     if any(np.isinf(rows[:, 0]).any() for panel in panels for rows in panel.series.values()):
-        notes.append("Triangles at the top: target not reached.")
+        notes.append(f"{MISSED_NOTE}.")
     if any(_is_clipped(rows).any() for panel in panels for rows in panel.series.values()):
         notes.append("A whisker that ends in an arrow includes a seed that missed the target.")
     if panels[MAX_PANELS:] or sweep.algorithms[MAX_ALGORITHMS_SHOWN:]:

@@ -1,6 +1,7 @@
 """Scalable SVG line charts. Path coordinates are in thousandths of the plot area."""
 
 import math
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
@@ -11,7 +12,9 @@ from testbed.analysis.figures.drawing.metric_axis import compute_limits
 from testbed.analysis.figures.drawing.styles import CONTROL_GREY, assign_styles
 from testbed.analysis.report.plotly_helpers import choose_log_ticks
 from testbed.analysis.report.sweep import (
+    MARGIN,
     MAX_PANELS,
+    MISSED_NOTE,
     compute_score_limits,
     compute_time_limits,
     list_panels,
@@ -52,6 +55,8 @@ class Line:
     """Positions of the stalled runs, in percent from the left and the top."""
     points: tuple[tuple[float, float], ...] = ()
     """Positions of circles, which on a learning curve mark where it reaches the target."""
+    misses: tuple[tuple[float, float, float], ...] = ()
+    """Position and relative size of a triangle for each configuration in which the target is not reached."""
 
 
 @dataclass(frozen=True)
@@ -149,7 +154,7 @@ def plot_curves(
 
 
 def plot_sweep_panels(sweep: SweepSummary) -> list[Chart]:
-    """Plot the times to target, the final scores or the utilisation against an axis. A censored time has no marker."""
+    """Plot the times to target, final scores or utilisation against an axis. A triangle marks a missed target."""
     is_time = not (sweep.bandwidth_curves or sweep.plots_scores)
     panels = list_utilisation_panels(sweep) if sweep.bandwidth_curves else list_panels(sweep)
     panels = panels[:MAX_PANELS]
@@ -173,15 +178,20 @@ def plot_sweep_panels(sweep: SweepSummary) -> list[Chart]:
     charts = []
     for panel in panels:
         xs, lines = [round(100 * (index + 0.5) / len(panel.ticks), 1) for index in range(len(panel.ticks))], []
+        num_missed: Counter[float] = Counter()
         for label, rows in panel.series.items():
             points = [(x, to_y(time)) if math.isfinite(time) else None for x, time in zip(xs, rows[:, 0], strict=True)]
             segments = [[(round(10 * x), round(10 * y)) for x, y in (a, b)] for a, b in pairwise(points) if a and b]
             style, path = replace(styles[label], name=names[label]), "".join(map(_format_path, segments))
-            lines.append(Line(style, path, "", points=tuple(filter(None, points))))
+            missed = [x for x, time in zip(xs, rows[:, 0], strict=True) if is_time and math.isinf(time)]
+            misses = tuple((x, to_y(high / MARGIN), 1 + 0.7 * num_missed[x]) for x in missed)  # each encloses the last
+            num_missed.update(missed)
+            lines.append(Line(style, path, "", points=tuple(filter(None, points)), misses=misses))
         x_ticks = tuple(map(Tick, xs, panel.ticks, strict=False))[:: -(-len(xs) // MAX_TICKS)]
         y_ticks = tuple(Tick(to_y(level), _format_tick(level)) for level in levels)
         title = ", ".join(filter(None, [quantity, panel.title]))
-        charts.append(Chart(title, tuple(lines), (), x_ticks, y_ticks, x_label=panel.x_label))
+        notes = [MISSED_NOTE] if num_missed else []
+        charts.append(Chart(title, tuple(lines), (), x_ticks, y_ticks, x_label=panel.x_label, notes=notes))
     return charts
 
 
@@ -200,14 +210,14 @@ def _compute_limits(
     finals = [curve[-1] for curve in curves]
     limits = [compute_limits(finals, best, worst, metric, goal, controls) for goal in goals or [best]]
     leader = next(curve for curve in curves if best in curve)
-    is_reached = any(metric.meets_target(best, goal, 0.0) for goal in goals)
+    is_reached = any(metric.meets_target(best, goal, 0.0) for goal in goals or [best])
     ends = [leader[len(leader) // 3]] if is_reached else [curve[0] for curve in curves]
     ends += [end for limit in limits for end in limit]
     return min(ends), max(ends) if max(ends) > min(ends) else min(ends) + 1
 
 
 def _choose_ticks(low: float, high: float) -> list[float]:
-    values = MaxNLocator(nbins=5, steps=[1, 2, 2.5, 5, 10]).tick_values(low, high)
+    values = MaxNLocator(nbins=5, steps=[1, 2, 2.5, 5, 10], min_n_ticks=3).tick_values(low, high)
     return [round(float(value), 10) for value in values if low <= value <= high]
 
 

@@ -14,6 +14,7 @@ MAX_ROWS = 50
 """Maximum number of rows; further links are only counted."""
 _QUANTITIES = {
     "rate": RATE,
+    "rtt": DURATION,
     "delay": DURATION,
     "queue": SIZE,
     "loss": PERCENTAGE,
@@ -21,7 +22,6 @@ _QUANTITIES = {
     "connection_bandwidth": RATE,
     "ecn_threshold": SIZE,
 }
-_FIELDS = (*_QUANTITIES, "qdisc", "ecn")
 
 
 def diff_links(specs: Sequence[RunSpec]) -> dict[str, list[str]]:
@@ -32,8 +32,10 @@ def diff_links(specs: Sequence[RunSpec]) -> dict[str, list[str]]:
     """
     networks = [scale_network(align_site_names(spec, specs[0]).network, 1 / spec.workload.scale) for spec in specs]
     links = [_index_links(network) for network in networks]
+    is_symmetric = all(link.forward.delay == link.backward.delay for network in networks for link in network.links)
+    fields = [field for field in (*_QUANTITIES, "qdisc", "ecn") if field != ("delay" if is_symmetric else "rtt")]
     rows, varying = {}, []
-    for field in _FIELDS:
+    for field in fields:
         values = [{_format(channel, field) for pair in index.values() for channel in pair} for index in links]
         if any(len(distinct) > 1 for distinct in values):
             varying.append(field)
@@ -46,7 +48,7 @@ def diff_links(specs: Sequence[RunSpec]) -> dict[str, list[str]]:
         rows[f"link {ends[0]} to {ends[1]}"] = cells
     lans = [{site.name: site.lan for site in network.sites if site.lan != network.framing} for network in networks]
     for site in dict.fromkeys(site for index in lans for site in index):
-        rows[f"LAN of {site}"] = [_describe([index[site]], _FIELDS) if site in index else MISSING for index in lans]
+        rows[f"LAN of {site}"] = [_describe([index[site]], fields) if site in index else MISSING for index in lans]
     differing = [(name, cells) for name, cells in rows.items() if len(set(cells)) > 1]
     if len(differing) > MAX_ROWS:
         differing[MAX_ROWS:] = [(f"{len(differing) - MAX_ROWS} more links", ["see spec.yaml"] * len(specs))]
@@ -60,19 +62,20 @@ def _index_links(network: Network) -> dict[tuple[str, str], tuple[Channel, Chann
 
 
 def _describe(directions: Sequence[Channel], fields: Sequence[str]) -> str:
-    """Format the `fields` that are set, such as "rate 5 Mbit/s (reverse: 50 Mbit/s), delay 10 ms"."""
+    """Format the `fields` that are set, such as "bandwidth 5 Mbit/s (reverse: 50 Mbit/s), rtt 20 ms"."""
     parts = []
     for field in fields:
         forward, backward = _format(directions[0], field), _format(directions[-1], field)
+        key = PREFERRED_KEYS.get(field, field)
         if forward != backward:
-            parts.append(f"{field} {forward} (reverse: {backward})")
+            parts.append(f"{key} {forward} (reverse: {backward})")
         elif forward != _format(Channel(), field):
-            parts.append(f"{field} {forward}")
+            parts.append(f"{key} {forward}")
     return ", ".join(parts) or "present"
 
 
 def _format(channel: Channel, field: str) -> str:
-    value = getattr(channel, field)
+    value = 2 * channel.delay if field == "rtt" else getattr(channel, field)
     if value is None:
         return "unlimited" if field == "rate" else "default"
     return format_quantity(float(f"{value:.9g}"), _QUANTITIES[field]) if field in _QUANTITIES else str(value)

@@ -1,16 +1,19 @@
 """The overview page: one card per experiment, sweep or `advise`, with its headline, thumbnail and run status."""
 
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import lru_cache
+from itertools import groupby
 from pathlib import Path
 
 from testbed.analysis.algorithm_names import PUBLISHED_NAMES, format_algorithm
 from testbed.analysis.measures.cost.link_speed import join_measurements
 from testbed.analysis.report.curves import find_log_start, list_curve_notes
 from testbed.analysis.sweep import SweepSummary
+from testbed.analysis.text.axis_labels import format_configuration
 from testbed.analysis.text.environment import describe_network
 from testbed.analysis.text.formatting import capitalise
 from testbed.analysis.text.link_speed import TABLE_FILE
@@ -270,6 +273,18 @@ def build_sweep(root: Path, experiments: Iterable[Experiment]) -> SweepSummary |
     curves = join_measurements([(axes, pages[name].link) for name, axes in values.items()])
     notes = check_completeness((path for page in pages.values() for path in page.outcomes), _read_scope(root))
     return SweepSummary(root.name, configs, bandwidth_curves=curves, own_caveats=notes)
+
+
+def arrange_configurations(root: Path, experiments: Iterable[Experiment]) -> Iterator[Experiment]:
+    """Yield experiments, with the finished configurations of each sweep in its order and named by their values."""
+    for parent, items in groupby(experiments, lambda entry: Path(entry.path).parent):
+        group = list(items)
+        if sweep := build_sweep(root / parent, group):
+            by_summary = {id(entry.data.summary): entry for entry in group}
+            for values, summary in sweep.configs:
+                text = re.sub(r"(?<=\d) ", "\N{NO-BREAK SPACE}", format_configuration(values))
+                yield replace(by_summary[id(summary)], name=f"{parent if parent.name else sweep.name}: {text}")
+        yield from (entry for entry in group if not (sweep and entry.data.summary))
 
 
 def list_problems(experiments: Sequence[Experiment], sweep: SweepSummary | None) -> list[Caveat]:

@@ -41,15 +41,14 @@ from testbed.tools.dashboard.compare import (
     Experiment,
     build_charts,
     build_table,
-    describe_intervals,
     diff_settings,
-    format_headings,
     list_plots,
     list_version_warnings,
 )
 from testbed.tools.dashboard.host_check import HostCheck
 from testbed.tools.dashboard.overview import (
     ResultIndex,
+    arrange_configurations,
     build_sweep,
     format_directory_headline,
     list_problems,
@@ -178,7 +177,8 @@ class _Pages:
         if directory is not None:
             detail = Detail.FULL
         experiments = [entry for path in paths for entry in self._index.read(path, detail)]
-        experiments = experiments[:1] if directory else experiments  # without any that are nested in it
+        # The page of a directory omits any experiments that are nested in it.
+        experiments = experiments[:1] if directory else list(arrange_configurations(self._index.root, experiments))
         if directory and experiments:  # a configuration changes for as long as its sweep runs
             experiments = [replace(experiments[0], status_lines=self._index.describe_progress(paths[0]))]
         algorithm = directory.name if directory and directory not in paths else params.get("algorithm", "")
@@ -198,12 +198,9 @@ class _Pages:
             choices={"plot": plots, "algorithm": {"": "all algorithms", **names} if experiments[1:] else {}},
             chosen={"plot": plot, "algorithm": algorithm},
             names=names,
-            result_table=summary and tables.build_result_table(summary),
             site_tables=[build_site_table([entry.data.sites] if entry.data.sites else []) for entry in experiments],
             job_table=summary and build_job_table([({}, summary)]),
-            headings=[format_headings(entry) for entry in experiments],
             table=build_table(experiments),
-            intervals=describe_intervals(experiments),
             settings=diff_settings(experiments) if len(experiments) > 1 else [],
             version_warnings=list_version_warnings(experiments),
             runs=build_run_table(experiments, _get_root_url(request), algorithm),

@@ -39,6 +39,11 @@ function showFilters(fields) {
   for (const field of document.querySelectorAll(`.filters :is(${fields})`)) field.value = query.get(field.name) ?? "";
 }
 
+function enableComparison() {
+  const button = document.querySelector(".compare button");
+  if (button) button.disabled = !document.querySelector("[name=experiment]:checked");
+}
+
 let lastHtml = "";
 
 async function refresh() {
@@ -60,6 +65,7 @@ async function refresh() {
   fitTables();
   restoreFocus();
   showFilters("select");
+  enableComparison();
 }
 
 function scheduleRefresh() {
@@ -67,5 +73,6 @@ function scheduleRefresh() {
 }
 
 scheduleRefresh();
+for (const type of ["pageshow", "change"]) addEventListener(type, enableComparison);
 addEventListener("pageshow", () => showFilters("select, [type=search]"));
 for (const field of document.querySelectorAll(".filters select")) field.addEventListener("change", () => field.form.submit());

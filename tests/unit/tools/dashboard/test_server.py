@@ -106,8 +106,8 @@ def test_headline_matches_report(results: Path, base_url: str) -> None:
     assert "FedAvg 22 s 20 to 24 s 2.5x" in table and "SSGD 55 s 50 to 66 s baseline - 8 MB 8 MB 81.0%" in table
     assert "FedAvg seed 3 done 24 s 93.0% 0.1" in table
     table = read_text(f"{base_url}compare?experiment=demo&experiment=other")
-    assert "FedAvg 22 s 20 to 24 - 92.0% 91.0 to 93.0 3 of 3" in table
-    assert "SSGD 55 s 50 to 66 - 81.0% 81.0 to 81.0 3 of 3" in table
+    assert "demo FedAvg 22 s 20 to 24 s 3 2.5x" in table and "other SSGD 10 s - 1 " in table
+    assert "demo SSGD 55 s 50 to 66 s 3 baseline - 8 MB 8 MB 81.0%" in table
 
 
 def test_overview_has_the_headline_of_the_report(results: Path, base_url: str) -> None:
