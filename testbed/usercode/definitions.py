@@ -16,6 +16,7 @@ from typing import Any, TypeAliasType
 Definition = type | FunctionType | TypeAliasType
 _FunctionNode = ast.FunctionDef | ast.AsyncFunctionDef
 _DefinitionNode = ast.ClassDef | _FunctionNode | ast.TypeAlias
+_MUTATING_METHODS = {"add", "append", "clear", "extend", "insert", "pop", "remove", "setdefault", "sort", "update"}
 
 
 @dataclass(frozen=True)
@@ -92,6 +93,11 @@ def list_assigned_attributes(value: Definition) -> list[str]:
                 match node:
                     case ast.Attribute(ast.Name(value.__name__), attribute, ast.Store()):
                         assigned.add(attribute)
+                    case ast.Subscript(ast.Attribute(ast.Name(value.__name__), attribute), _, ast.Store() | ast.Del()):
+                        assigned.add(attribute)
+                    case ast.Call(ast.Attribute(ast.Attribute(ast.Name(value.__name__), attribute), method)):
+                        if method in _MUTATING_METHODS:
+                            assigned.add(attribute)
     # Running the class's body again would draw other random numbers.
     assigned.update(name for name, member in vars(value).items() if hasattr(type(member), "__dlpack__"))
     methods = {function.__name__ for function in _iter_functions(value)}

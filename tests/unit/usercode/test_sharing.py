@@ -164,6 +164,26 @@ def test_batch_type_that_needs_its_function_still_arrives(export, body):
     assert load_function(export(code + "data = [Batch()]", "")["data"])()[0].get() == 3
 
 
+@pytest.mark.parametrize("change", ["Batch.table['x'] = 3", "Batch.table.update(x=3)"])
+@pytest.mark.parametrize("define", [define_in_function, "{}\n".format], ids=["local", "top level"])
+def test_class_keeps_what_was_put_into_its_attribute(export, define, change):
+    code = define(f"class Batch:\n    table = {{}}\n    def get(self): return self.table.get('x')\n{change}")
+    assert load_function(export(code + "data = [Batch()]", "")["data"])()[0].get() == 3
+
+
+def test_local_class_keeps_what_its_constructor_stored_in_it(export):
+    body = "table = {}\ndef __init__(self): self.table['x'] = 3\ndef get(self): return self.table.get('x')"
+    code = define_in_function(f"class Batch:\n{indent(body, '    ')}")
+    assert load_function(export(code + "data = [Batch()]", "")["data"])()[0].get() == 3
+
+
+def test_variable_of_a_local_class_may_shadow_a_global(export):
+    code = define_in_function("class Batch:\n    def get(self): return k")
+    code += "k = 10\nclass Outer:\n    def get(self): return k * self.inner.get()\n"
+    code += "data = [Outer()]\ndata[0].inner = Batch()"
+    assert load_function(export(code, "")["data"])()[0].get() == 20
+
+
 def test_batch_types_of_one_function_keep_their_own_variables(export):
     code = define_in_function("@dataclasses.dataclass\nclass Batch:\n    def get(self): return k")
     rows = load_function(export(code + "data = [Batch(), make(5)()]", "")["data"])()
