@@ -1,6 +1,7 @@
 """A synchronous method's rates follow its steps, whatever the network, the workers' speeds and their crashes."""
 
 import random
+from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from itertools import count
 
@@ -194,12 +195,32 @@ def test_loop_that_follows_time_is_not_refused(tmp_path, schedule, options):
     assert train_undeclared(tmp_path, [1, 3], schedule, **options) > 0
 
 
+@pytest.mark.parametrize("is_applied", [False, True])
+def test_early_rate_is_refused_only_if_it_changes_the_model(tmp_path, is_applied):
+    class Logging(Algorithm):
+        async def worker(self, node):
+            model = node.initial_model()
+            for version in count(1):
+                for _ in range(3):
+                    gradient = await node.gradient(model)
+                    model -= is_applied * node.lr * gradient.vector
+                model = await node.all_reduce(node.workers, "model", model) / 2
+                node.snapshot(model, version)
+
+    compute = {"step": "100 ms", "slowdown": [1, 3]}
+    run = make_run(tmp_path, "ssgd", {"lr_cosine": 200}, {"time": "3 s"}, compute=compute)
+    run = replace(run, algorithm=replace(run.algorithm, name="own", stored_traits={}))
+    with pytest.raises(ValueError, match="synchronous") if is_applied else nullcontext():
+        assert train(run, lambda: Logging(None))["w1"][2] == 0
+
+
 def test_rate_that_is_read_early_but_not_applied_is_harmless(tmp_path):
     class Accumulating(Algorithm):
         async def worker(self, node):
             model = node.initial_model()
             for version in count(1):
                 await node.gradient(model)
+                node.log("rate", node.lr)
                 gradient = await node.gradient(model)
                 node.log("rate", node.lr)
                 total = await node.all_reduce(node.workers, "gradient", gradient.vector)
