@@ -39,15 +39,15 @@ KNOWN_TOKEN = re.compile(
 )
 """Tokens that their form gives away, whatever their name."""
 _ALWAYS_SECRET = re.compile(r"TOKEN|BEARER|JWT|PWD", re.IGNORECASE)
-_PLAIN_WORDS = re.compile(r"[A-Z]?[a-z]{0,15}\d{0,2}([_./ ][a-z]{0,15}\d{0,2})*")
+_PLAIN_WORDS = re.compile(r"\$?[A-Z]?[a-z]{0,15}\d{0,2}([_./ ][a-z]{0,15}\d{0,2})*")
 """A word, a column's name or a path, as in `key="val_loss"`."""
 _PLACEHOLDER = re.compile(r"""<[^<>]*>|\[\w*\]|\{[^{}]*\}|%\w|\W*|["']?( ?\+ .*|\+.*\+["']?|, .*)""")
 """A tokeniser's special token, or text that stands for a value from elsewhere, such as `" + password + "`."""
 _REFERENCE = re.compile(
     r"""\$(
         \{\w+\} | \w{1,3}
-        | [A-Z]+\d? | [A-Z\d]*_[A-Z\d_]*                # the usual name of an environment variable
-        | (db)?(password|passwd|pass|secret|token) | [a-z_]+_(password|passwd|pass|pwd?|token|key)
+        | [A-Z]+\d? | [A-Z\d]*(_[A-Z\d_]*|KEY|TOKEN)    # the usual name of an environment variable
+        | (db)?(password|passwd|pass|secret) | [a-z]*token | [a-z_]+_(password|passwd|pass|pwd?|token|key)
     )""",
     re.VERBOSE,
 )
@@ -59,7 +59,7 @@ _FIELD = re.compile(
     (?P<value>
         '(?:[^'\\\n]|\\.)*' | \\?"[^"\n]*" | \{(?:[^}\n]|\}\})*\}     # quoted as in libpq, ADO.NET or ODBC
         | [^;="'\n$<]+(?=;)                                         # a semicolon ends it, so it may have spaces
-        | (?(in_list)[^;="'\n<]+(?=;)|(?!))                         # and a `$`, unless it may start a command
+        | (?(in_list)[^;="'\n<]+(?=;)|(?!))                         # between two semicolons, it may also have a `$`
         | (?:[^\s;"'\\]|\\[^\sn"']|(?<!=)["'](?=\w))+
     )""",
     re.IGNORECASE | re.VERBOSE,

@@ -41,7 +41,10 @@ _LOGIN_NAME = re.compile(r"login|\w*auth|creds", re.IGNORECASE)
 _TEXT = re.compile(rf"{_STRING}|#[^\n]*|://[^\s\"']+", re.DOTALL)
 """A literal, a comment or a URL in a message. Elsewhere in Python, `password=x` is an argument."""
 _F_STRING = re.compile("r?f", re.IGNORECASE)
-_CURL_PASSWORD = re.compile(r"""\bcurl\b.{0,200}? (?:-u|--user)[ =]["']?[^\s:"']+:(?P<value>[^\s"'{\\][^\s"'\\]*)""")
+_CURL_PASSWORD = re.compile(
+    r"""\bcurl\b.{0,200}? (?:-u|--user)[ =]["']?[^\s:"']+:"""
+    r"""(?P<value>\$\w+(?=[;)&|`$])|[^\s"'{\\][^\s"'\\]*)"""  # the shell ends a variable at an operator
+)
 _SHELL_WORDS = re.compile(
     r"(?<![\w-])(?P<name>--[\w-]+(?=[ =])|[A-Z][A-Z0-9_]*(?==))[ =]"
     r"""(?P<value>(?:'\$|["']?[^\s"'$`;&|<>(){}\\-])[^\s"'`;&|<>()\\]*)"""

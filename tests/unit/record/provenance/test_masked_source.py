@@ -159,6 +159,20 @@ def test_variable_that_a_script_sets_stays_readable(start):
     assert mask_literals(script, has_commands=True) == script
 
 
+@pytest.mark.parametrize(
+    "line",
+    [
+        "x=$(curl -u me:$DB_PASS)",
+        "curl -u me:$DB_PASS; echo",
+        'sort(key="$schema")',
+        'TOKEN="$mytoken"',
+        'export API_KEY="$S3KEY"',
+    ],
+)
+def test_ordinary_dollar_signs_stay(line):
+    assert mask_literals(line, has_commands=True) == line
+
+
 def test_braces_of_odbc_are_no_template():
     assert mask_literals('connect("SERVER=db;PWD={madeupword};APP=x")') == 'connect("SERVER=db;PWD=<hidden>;APP=x")'
 
