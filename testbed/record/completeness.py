@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from testbed.record.annotations.selection import describe_omitted, list_planned_dirs, read_selection
-from testbed.record.caveat import PARTIAL, Caveat
+from testbed.record.caveat import PARTIAL, Caveat, find_partial
 from testbed.record.results import Results, list_runs
 from testbed.record.run_dir import RunDir
 
@@ -22,6 +22,10 @@ class Scope:
     def list_finished(self) -> list[Path]:
         """Return the runs that are marked as done, without reading them."""
         return [path for path in self.runs if RunDir(path).done]
+
+    def check_finished(self) -> Caveat | None:
+        """Return a note that counts the finished runs, unless none or all of them have finished."""
+        return find_partial(check_completeness(self.list_finished(), self))
 
 
 def read_scope(root: Path) -> Scope:

@@ -4,8 +4,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from testbed.paths import format_command, strip_installation
-from testbed.record.caveat import find_partial
-from testbed.record.completeness import Scope, check_completeness, read_scope
+from testbed.record.completeness import Scope, read_scope
+from testbed.record.run_dir import RunDir
 from testbed.runner.loading import match_stored_axes
 from testbed.runner.reuse.selection import list_other_runs, list_whole_runs
 from testbed.runner.run_command import RunCommand, shorten_path
@@ -27,7 +27,7 @@ def find_scope(sweep: Sweep, results: Path) -> Scope:
     if sweep.only and sweep.arguments and not (others and _needs_directory(sweep, results)):
         whole = RunCommand(sweep.arguments, results).without_option("--only")
         command = str(whole.without_option("--cluster"))  # a shared figure should not name a scheduler
-    elif others:
+    elif others and all(RunDir(path).done for path in runs - _list_own_runs(sweep, results)):
         command = format_command("report", shorten_path(results / sweep.name))
     else:
         return Scope(runs)
@@ -36,9 +36,12 @@ def find_scope(sweep: Sweep, results: Path) -> Scope:
 
 def describe_interrupted(root: Path) -> str:
     """Count the finished runs of an interrupted experiment. Return "" if none or all of them have finished."""
-    scope = read_scope(root)
-    note = find_partial(check_completeness(scope.list_finished(), scope))
+    note = read_scope(root).check_finished()
     return f"{note.text}: {format_command('report', shorten_path(root))}" if note else ""
+
+
+def _list_own_runs(sweep: Sweep, results: Path) -> set[Path]:
+    return {RunDir.for_run(results, run).path for run in sweep.runs}
 
 
 def _needs_directory(sweep: Sweep, results: Path) -> bool:

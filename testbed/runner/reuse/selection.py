@@ -83,7 +83,8 @@ def list_whole_runs(sweep: Sweep, results: Path) -> set[Path]:
         experiment = config.experiment
         keys = _get_keys(config)
         if experiment.stopping_rule or (experiment.tune and experiment.tune.finalists):
-            # The file does not say which runs these will have, so only the number of absent algorithms counts.
+            # The testbed chooses the seeds or the finalists. So the stored runs stand for the algorithms that have
+            # started, and the first seeds for as many further algorithms as the experiment will have.
             present = {label for label, _ in find_selected_keys(path) | runs.get(path, set())}
             absent = [entry.label for entry in experiment.algorithms if entry.label not in present]
             num_absent = max(0, len(experiment.algorithms) - len(present))
@@ -125,7 +126,7 @@ def record_selection(sweep: Sweep, results: Path, is_edited: bool, pending: Coll
     with skip_if_read_only():
         num_deselected = 0
         for path in directories:
-            selection = _build_selection(path, configs.get(path), others.get(path, set()), sweep.is_whole_file)
+            selection = _build_selection(path, configs.get(path), others.get(path, set()), _is_whole(sweep))
             deselected = selection.omitted_runs - read_selection(path).omitted_runs
             num_deselected += sum(_get_run_dir(path, *key).done for key in deselected)
             write_selection(path, replace(selection, listed=tuple(listed[path])))
@@ -183,6 +184,11 @@ def _name_run(root: Path, directory: Path, key: tuple[str, int]) -> str:
     return os.path.relpath(_get_run_dir(directory, *key).path, root)
 
 
+def _is_whole(sweep: Sweep) -> bool:
+    """Return whether a command has all of its experiment: a file as it was written, or one defined in Python."""
+    return sweep.is_whole_file or (sweep.source is None and not sweep.only)
+
+
 def _is_recorded(root: Path) -> bool:
     return read_selection(root).sections is not None
 
@@ -218,6 +224,8 @@ def _find_other_runs(sweep: Sweep, results: Path) -> dict[Path, Keys]:
             keys = {key for key in keys if _get_run_dir(path, *key).done}  # the file cannot complete the others
             if path in configs:
                 keys = _keep_comparable(keys, configs[path].experiment, results)
+        elif _is_whole(sweep):  # a script that no longer has a failed run will not repeat it
+            keys = {key for key in keys if _get_run_dir(path, *key).failure is None}
         if keys:
             others[path] = keys
     return others

@@ -287,6 +287,13 @@ def arrange_configurations(root: Path, experiments: Iterable[Experiment]) -> Ite
         yield from (entry for entry in group if not (sweep and entry.data.summary))
 
 
+def describe_unfinished_sweep(root: Path) -> str:
+    """Count the finished runs of a sweep that lacks some. Its configurations' headlines count only their own."""
+    scope = _read_scope(root)
+    note = scope.check_finished() if any(run.parents[1] != root for run in scope.runs) else None
+    return f"{root.name}: {note.text}." if note else ""
+
+
 def list_problems(experiments: Sequence[Experiment], sweep: SweepSummary | None) -> list[Caveat]:
     """Return the errors and warnings of several experiments. Those of a sweep name their configurations."""
     if sweep is None:

@@ -50,6 +50,7 @@ from testbed.tools.dashboard.overview import (
     ResultIndex,
     arrange_configurations,
     build_sweep,
+    describe_unfinished_sweep,
     format_directory_headline,
     list_problems,
     list_stages,
@@ -162,7 +163,9 @@ class _Pages:
         sweep = build_sweep(directory, experiments) if is_active or not is_loading else None
         if sweep or not (is_active or is_loading):
             self._sweeps[directory] = sweep, experiments
-        return self._sweeps.get(directory, (None, ()))
+        sweep, summarised = self._sweeps.get(directory, (None, ()))
+        is_replaced = not all(RunDir(Path(path)).done for entry in summarised for path in entry.data.outcomes)
+        return (None, ()) if is_replaced else (sweep, summarised)
 
     def compare(self, request: Request) -> Response:
         """Serve the comparison of the selected experiments."""
@@ -191,6 +194,7 @@ class _Pages:
             request, "experiments.html.j2",
             title=experiments[0].name if len(experiments) == 1 else f"Comparing {len(experiments)} experiments",
             experiments=experiments,
+            notes=[] if directory else list(filter(None, map(describe_unfinished_sweep, paths))),
             stages=self._list_stages(directory) if directory else {},
             charts=charts,
             legend_styles=list(merge_legends(charts).values()),

@@ -2,6 +2,7 @@
 
 import shlex
 from contextlib import contextmanager
+from dataclasses import replace
 
 import pytest
 
@@ -9,7 +10,10 @@ import testbed as tb
 from docs.generators.publishing import publish
 from testbed.record.annotations.selection import Selection, write_selection
 from testbed.record.caveat import format_partial_note
+from testbed.record.completeness import read_scope
 from testbed.runner.events import Listener
+from testbed.runner.loading import read_experiment
+from testbed.runner.reuse.selection import record_selection
 from tests.support.cli import print_comparison, run_cli
 from tests.support.edited_project import Project
 from tests.support.result_factory import FakeRun
@@ -124,7 +128,29 @@ def test_missing_runs_of_a_sweep_name_their_configuration(tmp_path):
         write_selection(directory, Selection(planned={"ssgd": (1,), "fedavg": (1,)}))
     text = " ".join(str(tb.load(tmp_path)).split())
     assert text.startswith("Partial result, from 2 of 4 runs (1 of 2 algorithms). SSGD reaches 80% in 2 of the 2 ")
+    with serve_results(tmp_path.parent) as url:
+        page = read_loaded(f"{url}compare?experiment={tmp_path.name}")
+    assert f"{tmp_path.name}: Partial result, from 2 of 4 runs" in page
     assert "With case=a (similarly in 1 other configuration): Not shown: 1 of 2 runs: FedAvg seed 1" in text
+
+
+def test_script_is_complete_without_a_failed_algorithm_that_it_dropped(tmp_path):
+    project = Project(tmp_path)
+    whole = replace(read_experiment(project.file), source=None)
+    results = project.root.parent
+    record_selection(whole, results, is_edited=False)
+    FakeRun("fedavg", 1, [(10.0, 0.9)], experiment="x").write(results)
+    (project.root / "ssgd/seed=1").mkdir(parents=True)
+    (project.root / "ssgd/seed=1/FAILED").write_text("bug")
+    assert "1 of 2 runs" in read_scope(project.root).check_finished().text
+
+    project.edit(algorithms=["fedavg"])
+    record_selection(replace(read_experiment(project.file), source=None), results, is_edited=False)
+    assert read_scope(project.root).check_finished() is None
+
+    project.edit(algorithms=["asgd"], seeds=[2])
+    record_selection(replace(read_experiment(project.file), source=None), results, is_edited=False)
+    assert read_scope(project.root).runs == {project.root / "fedavg/seed=1", project.root / "asgd/seed=2"}
 
 
 @pytest.mark.exhaustive

@@ -25,6 +25,7 @@ from testbed.record.tables import write_rows
 from testbed.spec.run import Container
 from testbed.spec.sections.power import Power
 from testbed.tools.dashboard import summary
+from testbed.tools.dashboard.overview import ResultIndex
 from tests.support.cli import run_cli
 from tests.support.result_factory import FakeRun, make_run_spec, write_demo_results
 from tests.support.timeout import TIMEOUT
@@ -178,6 +179,16 @@ def test_sweep_has_one_card_and_a_page_of_combinations(results: Path, base_url: 
     assert "30 s 60 s FedAvg (uncertain) 2.0x" in read_text(f"{base_url}sweep/") and "<img" not in page
     (results / "sweep/sweep.png").write_bytes(b"")
     assert '<img src="sweep.png"' in read(f"{base_url}sweep/")
+
+
+def test_answer_of_a_replaced_sweep_does_not_stay(results: Path, base_url: str, monkeypatch) -> None:
+    for rate in ("5-Mbit-s", "50-Mbit-s"):
+        FakeRun("fedavg", 1, [(10.0, 0.4), (30.0, 0.81)], experiment=f"sweep/rate={rate}").write(results)
+    assert "reaches 80%" in read_loaded(f"{base_url}sweep/")
+    monkeypatch.setattr(ResultIndex, "describe_progress", lambda self, path: ("0 of 2 runs ended",))
+    for marker in results.rglob("DONE"):
+        marker.unlink()
+    assert "reaches 80%" not in read_loaded(f"{base_url}sweep/")
 
 
 def test_bandwidth_sweep_refers_to_table(results: Path, base_url: str) -> None:
