@@ -65,7 +65,7 @@ def _format_factor(point: Point) -> str:
 
 
 def _join_ratios(points: Sequence[Point]) -> str:
-    return join_names([_format_ratio(point.ratio) for point in points])
+    return join_names([_format_ratio(point.ratio) for point in points]).replace(" and ", " or ")
 
 
 def _describe_break_even(points: Sequence[Point]) -> str:
@@ -73,14 +73,14 @@ def _describe_break_even(points: Sequence[Point]) -> str:
     faster = [point for point in points if point.is_faster]
     slower = [point for point in points if point.is_slower]
     undecided = [point for point in points if not (point.is_faster or point.is_slower)]
-    ratios = _join_ratios(faster).replace(" and ", " or ")
+    ratios = _join_ratios(faster)
     if faster == list(points[: len(faster)]):
         ratios = f"up to {_format_ratio(faster[-1].ratio)}"
     clauses = [f"faster if sending a model over the slowest link takes {ratios} times as long as a training step"]
     if undecided:
-        clauses.append(f"not significantly different at {_join_ratios(undecided)} times")
+        clauses.append(f"not significantly different if it takes {_join_ratios(undecided)} times as long")
     if slower:
-        clauses.append(f"slower at {_join_ratios(slower)} times")
+        clauses.append(f"slower if it takes {_join_ratios(slower)} times as long")
     elif points[-1].is_faster:
         clauses.append("we tried no slower links")
     return f"They are {', '.join(clauses[:-1])}, and {clauses[-1]}."
@@ -122,8 +122,9 @@ def format_break_even_headline(sweep: Publication, alone: Publication) -> str:
     if not _is_clear_gain(fastest):
         return f"They have no clear lead in simulation. Their best speedup is {_format_factor(fastest)}, with {name}."
     text = f"Yes. In simulation, they train up to {_format_factor(fastest)} times as fast with {name}."
-    if not _find_fastest(_list_points(drop_muon(sweep), alone)).is_faster:
-        text += " Without the Muon optimiser, they do not beat it."
+    has_muon = list_single_workers(alone, MAIN_TARGET)[0].optimiser == "Muon"
+    if has_muon and not _find_fastest(_list_points(drop_muon(sweep), alone)).is_faster:
+        text += " Without the Muon optimiser, they do not beat one worker that has it."
     return text
 
 

@@ -98,7 +98,10 @@ def _format_nbsync(publication: Publication) -> str:
     verdicts = {result.verdict for results in grid.values() for result in results}
     verdict = verdicts.pop() if len(verdicts) == 1 else PARTLY
     ratios = format_speedup_range(_compute_speedup(summary, "nbsync", "fedavg") for summary in summaries)
-    return f"The claim is {verdict} {_name_method(publication)}. NBSync is {ratios} times as fast as FedAvg."
+    return (
+        f"The claim is {verdict} {_name_method(publication)}. "
+        f"If both are tuned, NBSync is {ratios} times as fast as FedAvg."
+    )
 
 
 def _format_netmax(study: Publication, *checks: Publication) -> str:
@@ -106,7 +109,7 @@ def _format_netmax(study: Publication, *checks: Publication) -> str:
     has_gain = all(speedup and speedup.interval and speedup.interval[0] > 1 for speedup in speedups)
     return (
         f"Our reconstruction shows {'a' if has_gain else 'no'} gain {_name_method(study)}. "
-        f"It is {format_speedup_range(speedups)} times as fast as choosing peers at random."
+        f"It is {format_speedup_range(speedups)} times as fast as random peers with equal traffic."
     )
 
 

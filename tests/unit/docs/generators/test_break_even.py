@@ -169,7 +169,7 @@ def test_result_gives_the_verdict_at_every_ratio_and_target():
     sweep = replace(sweep, sweep=equal, other_targets={0.85: sweep.sweep, 0.86: sweep.sweep})
     result = page.format_break_even_result(sweep, make_alone(muon=400, adam=1500))
     assert "takes 0.39 or 6.3 times as long as a training step, " in result
-    assert "not significantly different at 1.6 and 25 times, and slower at 100 times." in result
+    assert "different if it takes 1.6 or 25 times as long, and slower if it takes 100 times as long." in result
     assert "With a target of 85%, their best speedup is 2.00x." in result
     assert "With a target of 87%, their best speedup is 1.00x, which is not a significant gain." in result
 
@@ -180,7 +180,7 @@ def test_result_of_an_entry_that_is_never_slower():
         row = make_row("several", 200 if values["bandwidth"] in ("8", "2", "1/2") else 400)
         configs.append((values, (replace(row, algorithm="diloco"),)))
     result = page.format_break_even_result(set_configs(SWEEP, configs), make_alone(muon=400, adam=1500))
-    assert "6.3 times as long as a training step, and not significantly different at 25 and 100 times." in result
+    assert "a training step, and not significantly different if it takes 25 or 100 times as long." in result
 
 
 def test_headline_does_not_assume_that_muon_wins():
