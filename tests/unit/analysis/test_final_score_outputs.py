@@ -32,10 +32,11 @@ DIVERGED = DrawnRun(((10.0, 0.25), (120.0, 0.125)), has_diverged=True)
 def list_table_rows(summary):
     """Return the text of the last algorithm's row in the report, the verbose terminal and the dashboard."""
     row = summary.algorithms[-1]
+    entry = SimpleNamespace(name="demo", data=SimpleNamespace(summary=summary))
     return [
         " ".join(cell.text for cell in build_result_table(summary).rows[-1]),
         " ".join(cell.plain for cell in comparison_table._format_row(row, summary)),
-        str(compare._format_cells(SimpleNamespace(summary=summary), row.algorithm)),
+        " ".join(cell.text for cell in compare.build_table([entry, entry]).rows[-1]),
     ]
 
 
