@@ -26,7 +26,7 @@ lazy from testbed.runner.reporting.stored_runs import load_comparison
 lazy from testbed.runner.reuse.staleness import find_pending_runs
 lazy from testbed.runner.seeds import restore_seeds
 lazy from testbed.runner.tuner.search import count_trials
-lazy from testbed.runner.tuner.tuning import apply_stored_rates, apply_tuning, assume_finalists
+lazy from testbed.runner.tuner.tuning import apply_stored_rates, apply_tuning
 lazy from testbed.runner.validation.ignored_settings import require_simulated_axes
 lazy from testbed.runner.validation.scale_check import preview_scale_warning
 lazy from testbed.runner.validation.settings_checks import find_settings_caveats, log_caveats, preview_caveats
@@ -86,7 +86,7 @@ def check(
 
 def _show_runs(sweep: Sweep, file: Path | str) -> None:
     """Print the runs, their workload, and the trials that precede them."""
-    experiment, runs, num_runs = sweep.first, sweep.runs, len(assume_finalists(sweep).runs)
+    experiment, runs, num_runs = sweep.first, sweep.runs, len(sweep.assume_finalists().runs)
     labels = ", ".join(dict.fromkeys(run.algorithm.label for run in runs))
     unit = "seconds" if ENGINES[experiment.engine].real_time else "virtual seconds"
     times = " or ".join(dict.fromkeys(f"{config.experiment.horizon.time:g}" for config in sweep.configs))

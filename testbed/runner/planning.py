@@ -14,7 +14,7 @@ from testbed.runner.reuse.staleness import find_missing_or_stale
 from testbed.runner.seeds import add_seeds, restore_seeds
 from testbed.runner.stored_settings import UNMASKED_NAME, list_unmasked_runs
 from testbed.runner.tuner.search import SearchState, read_searches
-from testbed.runner.tuner.tuning import apply_stored_rates, apply_winners, assume_finalists, check_sweep_conflicts
+from testbed.runner.tuner.tuning import apply_stored_rates, apply_winners, check_sweep_conflicts
 
 if TYPE_CHECKING:
     from testbed.runner.executor import WorkItems
@@ -57,7 +57,7 @@ class ExperimentPlan:
         While trials are pending, its first algorithms stand in for the finalists.
         """
         if self.trials:
-            return restore_seeds(assume_finalists(self.untuned), self.results)
+            return restore_seeds(self.untuned.assume_finalists(), self.results)
         tuned = apply_winners(self.untuned, self.searches)
         tuned = restore_seeds(tuned, self.results)
         return add_seeds(tuned, self.results, self.rerun_stale)

@@ -31,7 +31,6 @@ from testbed.runner.loading import match_stored_axes, read_experiment
 from testbed.runner.reuse.finished_runs import list_expected_runs
 from testbed.runner.reuse.staleness import is_up_to_date
 from testbed.runner.stored_settings import compare_runs
-from testbed.runner.tuner.tuning import assume_finalists
 from testbed.usercode.credentials import are_different
 
 if TYPE_CHECKING:
@@ -78,7 +77,7 @@ def list_other_runs(sweep: Sweep, results: Path) -> set[Path] | None:
 def list_whole_runs(sweep: Sweep, results: Path) -> set[Path]:
     """Return the directories of the runs that a command would have without `--only`."""
     runs = {path: _get_keys(config) for path, config in _locate_configs(sweep, results).items()}
-    whole = _locate_configs(assume_finalists(sweep.whole), results) if sweep.whole else {}
+    whole = _locate_configs(sweep.whole.assume_finalists(), results) if sweep.whole else {}
     for path, config in whole.items():
         experiment = config.experiment
         keys = _get_keys(config)

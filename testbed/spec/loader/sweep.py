@@ -91,6 +91,22 @@ class Sweep:
         """Runs of all configurations."""
         return [run for config in self.configs for run in expand(config.experiment)]
 
+    def replace_experiments(self, changed: Mapping[str, Experiment]) -> Sweep:
+        """Return the sweep with other experiments for the configurations that `changed` names."""
+        configs = (replace(old, experiment=changed.get(old.experiment.name, old.experiment)) for old in self.configs)
+        return replace(self, configs=tuple(configs)) if changed else self
+
+    def assume_finalists(self) -> Sweep:
+        """Return the sweep with only its first `tune.finalists` algorithms, as placeholders until tuning has ended."""
+        assumed = {}
+        for experiment in (config.experiment for config in self.configs):
+            if experiment.tune is not None and (count := experiment.tune.finalists):
+                first = [item.label for item in experiment.algorithms if not item.programs and not item.is_control]
+                labels = {*experiment.always_advancing, *first[:count]}
+                selected = tuple(item for item in experiment.algorithms if item.programs or item.label in labels)
+                assumed[experiment.name] = experiment.model_copy(update={"algorithms": selected})
+        return self.replace_experiments(assumed)
+
     def rename_axes(self, names: Sequence[str]) -> Sweep:
         """Return a copy whose axes, and therefore directories, have other names."""
         configs = []
