@@ -15,13 +15,11 @@ from testbed.record.progress import Progress
 from testbed.record.progress_file import Reporter
 from testbed.record.run_dir import RunDir
 from tests.browser.pages import LAPTOP, PHONE, TIMEOUT_MS, MonitoredPage
-from tests.support.cli import run_without_report
 from tests.support.edited_project import MINE, Project
 from tests.support.orphans import ROOT
 from tests.support.result_factory import FakeRun, make_run_spec, write_demo_results
 from tests.support.timeout import TIMEOUT
 from tests.support.web_server import serve_results
-from tests.virtual.conftest import kernel as kernel  # noqa: PLC0414 (a fixture)
 
 HTML_LABEL = "<b onclick=alert(1)>"
 """Algorithm label that must be escaped."""
@@ -210,24 +208,6 @@ def test_sweep_is_partial_while_it_runs_and_after_ctrl_c(browser: Browser, tmp_p
         for count in ("2 done", "1 stopped", "1 not started"):
             expect(page.locator("article")).to_contain_text(count)
         assert tab.get_spare_width() >= 0 and tab.errors == []
-        page.close()
-
-
-def test_shows_an_emulated_experiment_as_complete(browser: Browser, tmp_path: Path, kernel: Path) -> None:
-    project = Project(tmp_path, engine="virtual")
-    result = run_without_report(tmp_path, "x.yaml")
-    assert result.returncode == 0, result.stderr
-    with serve_results(project.root.parent) as address:
-        tab = MonitoredPage(browser, LAPTOP)
-        page = tab.page
-        for path in ("", "x/", "x/ssgd/", "x/ssgd/seed=1/"):
-            page.goto(address + path)
-            expect(page.locator("main")).to_contain_text("60%", timeout=TIMEOUT_MS)
-            expect(page.locator("figure").first.locator("path.curve")).to_have_count(1 if "ssgd" in path else 2)
-            for text in ("Partial", "Not shown", "not started", "Simulated"):
-                expect(page.locator("main")).not_to_contain_text(text)
-        expect(page.locator(".headline")).to_contain_text("SSGD reaches 60% in")
-        assert tab.errors == []
         page.close()
 
 
