@@ -46,7 +46,8 @@ _PLACEHOLDER = re.compile(r"""<[^<>]*>|\[\w*\]|\{[^{}]*\}|%\w|\W*|["']?( ?\+ .*|
 _REFERENCE = re.compile(
     r"""\$(
         \{\w+\} | \w{1,3}
-        | [A-Z]+\d? | [A-Z\d]*(_[A-Z\d_]*|KEY|TOKEN)    # the usual name of an environment variable
+        | [A-Z\d]*(_[A-Z\d_]*|KEY|TOKEN)    # the usual name of an environment variable
+        | [A-Z]*(PASS(WORD|WD|PHRASE)?|PWD?|SECRET|CREDS?|AUTH)\d? | HOME | USER
         | (db)?(password|passwd|pass|secret) | [a-z]*token | [a-z_]+_(password|passwd|pass|pwd?|token|key)
     )""",
     re.VERBOSE,

@@ -119,7 +119,9 @@ def test_rest_of_a_connection_string_stays_readable(tmp_path):
     assert read_masked_source(tmp_path / "data.py").decode() == template.format("<hidden>")
 
 
-@pytest.mark.parametrize("password", ["$ecret12", "$ecret", "$uperSecret", "$ECRET12", "$123456", "$secret12"])
+@pytest.mark.parametrize(
+    "password", ["$ecret12", "$ecret", "$uperSecret", "$ECRET", "$UMMER1", "$ECRET12", "$123456", "$secret12"]
+)
 @pytest.mark.parametrize(
     ("source", "has_commands"),
     [
@@ -167,6 +169,10 @@ def test_variable_that_a_script_sets_stays_readable(start):
         'sort(key="$schema")',
         'TOKEN="$mytoken"',
         'export API_KEY="$S3KEY"',
+        "psql host=db password=$PGPASSWORD",
+        "job --password $DBPASS --token $SECRET2",
+        'PWD="$HOME"',
+        'sort --key "$COLUMN"',
     ],
 )
 def test_ordinary_dollar_signs_stay(line):
