@@ -80,7 +80,9 @@ def build_sweep_overview(sweep: SweepSummary) -> Table | None:
             rows[0][column] = format_axis(axis, [])[0]
         notes = ["Bandwidth required for each compute utilisation.", *list_bandwidth_notes(curves)]
         return convert_rows("Required bandwidth", rows, " ".join(notes))
-    note = f"Median time to {sweep.goal}. A speedup is that of the fastest algorithm over the second fastest."
+    note = f"Median time to {sweep.goal}."
+    if len(sweep.algorithms) > 1:
+        note += " A speedup is that of the fastest algorithm over the second fastest."
     return _convert_sweep_rows(sweep, "Configurations", format_sweep_rows(sweep), note)
 
 

@@ -85,10 +85,10 @@ class Card:
     partial_note: str = ""
     """The sentence with which the report is marked as partial, if it is."""
 
-    @property
-    def problems(self) -> list[Caveat]:
-        """The errors and warnings about the finished runs."""
-        return list_problems([entry for entry in self.experiments if entry.data.summary or self.sweep], self.sweep)
+    def list_problems(self, is_active: bool) -> list[Caveat]:
+        """Return the errors and warnings about the finished runs."""
+        summarised = [entry for entry in self.experiments if entry.data.summary or self.sweep]
+        return list_problems(summarised, self.sweep, is_active)
 
     @property
     def legend(self) -> list[LineStyle]:
@@ -294,8 +294,16 @@ def describe_unfinished_sweep(root: Path) -> str:
     return f"{root.name}: {note.text}." if note else ""
 
 
-def list_problems(experiments: Sequence[Experiment], sweep: SweepSummary | None) -> list[Caveat]:
-    """Return the errors and warnings of several experiments. Those of a sweep name their configurations."""
+def list_problems(experiments: Sequence[Experiment], sweep: SweepSummary | None, is_active: bool) -> list[Caveat]:
+    """Return the errors and warnings of several experiments. While their command `is_active`, runs may be missing."""
+    problems = _merge_problems(experiments, sweep)
+    if is_active and not any(run.outcome == "failed" for entry in experiments for run in entry.runs):
+        return [caveat for caveat in problems if caveat.kind != "excluded"]
+    return problems
+
+
+def _merge_problems(experiments: Sequence[Experiment], sweep: SweepSummary | None) -> list[Caveat]:
+    """List each problem once. Those of a sweep name their configurations."""
     if sweep is None:
         return list(dict.fromkeys(caveat for entry in experiments for caveat in entry.problems))
     problems = []

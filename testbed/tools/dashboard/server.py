@@ -159,13 +159,18 @@ class _Pages:
     def _summarise_sweep(
         self, directory: Path, experiments: Sequence[Experiment], is_active: bool, is_loading: bool
     ) -> tuple[SweepSummary | None, Sequence[Experiment]]:
-        """Return the summary of a sweep and its configurations. The previous one stays until there is another."""
-        sweep = build_sweep(directory, experiments) if is_active or not is_loading else None
-        if sweep or not (is_active or is_loading):
-            self._sweeps[directory] = sweep, experiments
+        """Return the summary of a sweep and its configurations. The previous one stays while a new one has fewer runs.
+
+        That happens because a configuration has no summary while it runs or loads.
+        """
         sweep, summarised = self._sweeps.get(directory, (None, ()))
-        is_replaced = not all(RunDir(Path(path)).done for entry in summarised for path in entry.data.outcomes)
-        return (None, ()) if is_replaced else (sweep, summarised)
+        if not all(RunDir(Path(path)).done for path in _list_summarised_runs(summarised)):  # they have been replaced
+            sweep, summarised = None, ()
+        has_no_fewer = len(_list_summarised_runs(experiments)) >= len(_list_summarised_runs(summarised))
+        if has_no_fewer if is_active else not is_loading:
+            sweep, summarised = build_sweep(directory, experiments), experiments
+        self._sweeps[directory] = sweep, summarised
+        return sweep, summarised
 
     def compare(self, request: Request) -> Response:
         """Serve the comparison of the selected experiments."""
@@ -194,6 +199,7 @@ class _Pages:
             request, "experiments.html.j2",
             title=experiments[0].name if len(experiments) == 1 else f"Comparing {len(experiments)} experiments",
             experiments=experiments,
+            problems=[list_problems([entry], None, bool(entry.status_lines)) for entry in experiments],
             notes=[] if directory else list(filter(None, map(describe_unfinished_sweep, paths))),
             stages=self._list_stages(directory) if directory else {},
             charts=charts,
@@ -270,6 +276,10 @@ def _get_root_url(request: Request) -> str:
     return "../" * (request.url.path.count("/") - 1) or "./"
 
 
+def _list_summarised_runs(experiments: Sequence[Experiment]) -> list[str]:
+    return [path for entry in experiments for path in entry.data.outcomes]
+
+
 def _describe_sweep(
     directory: Path, sweep: SweepSummary, experiments: Sequence[Experiment], is_active: bool
 ) -> dict[str, Any]:
@@ -282,7 +292,7 @@ def _describe_sweep(
     link_rows = partial(_link_configurations, sweep, [f"./{quote(Path(entry.path).name)}/" for _, entry in configs])
     return {
         "headline": format_directory_headline(directory, sweep),
-        "problems": list_problems(experiments, sweep),
+        "problems": list_problems(experiments, sweep, is_active),
         "omitted": describe_omitted(directory, [run.path for entry in experiments for run in entry.runs]),
         "report": (directory / "report.html").is_file(),
         "partial_note": read_partial_note(directory),

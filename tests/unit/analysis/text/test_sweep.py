@@ -6,7 +6,7 @@ from dataclasses import astuple, replace
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, Estimate
 from testbed.analysis.measures.summary import Summary, find_leaders
 from testbed.analysis.sweep import SweepSummary, find_winner
-from testbed.analysis.text.sweep import describe_lead, format_sweep_headline
+from testbed.analysis.text.sweep import describe_lead, format_sweep_headline, format_sweep_rows, format_sweep_title
 from testbed.spec.metric import ACCURACY
 
 CENSORED = Estimate(math.inf, math.inf, math.inf)
@@ -70,3 +70,24 @@ def test_large_sweep_summary_lists_frequent_leaders() -> None:
 def test_algorithm_without_a_rival_is_not_first() -> None:
     sweep = SweepSummary("x", (({"sites": "1"}, make_summary(a=10)), ({"sites": "2"}, make_summary(a=20))))
     assert format_sweep_headline(sweep) == "a reaches 80% in 2 of 2 configurations."
+
+
+def test_algorithm_does_not_win_where_its_rival_has_yet_to_run() -> None:
+    alone = replace(make_summary(a=10), unfinished=("b",))
+    parts = [alone, alone, make_summary(a=20, b=10)]
+    sweep = SweepSummary("x", tuple(({"rate": str(index)}, part) for index, part in enumerate(parts)))
+    assert format_sweep_title(sweep) == "b reaches 80% first in 1 of 1 configuration"
+    assert format_sweep_headline(sweep).endswith(". In 2 other configurations, only one algorithm has finished.")
+    assert ["a (no rival yet)" in row for row in format_sweep_rows(sweep)] == [False, True, True, False]
+    assert describe_lead(alone) == "no rival yet"
+
+    assert format_sweep_headline(replace(sweep, configs=sweep.configs[:2])) == "a reaches 80% in 2 of 2 configurations."
+
+
+def test_algorithm_does_not_win_where_its_rival_has_failed() -> None:
+    def describe(*parts: Summary) -> str:
+        return format_sweep_title(SweepSummary("x", tuple(({"rate": str(id(part))}, part) for part in parts)))
+
+    alone = replace(make_summary(a=10), excluded=("seed 1: failed: out of memory",))
+    assert describe(alone, make_summary(a=20, b=10)) == "b reaches 80% first in 1 of 1 configuration"
+    assert describe(alone, make_summary(a=20)) == "a reaches 80% in 2 of 2 configurations"

@@ -18,6 +18,7 @@ from testbed.analysis.comparison import summarise
 from testbed.analysis.text.headline import format_headline
 from testbed.record import load_results
 from testbed.record.annotations.energy import write_power
+from testbed.record.annotations.selection import Selection, write_selection
 from testbed.record.progress import Progress
 from testbed.record.progress_file import FILE, BatchProcess, Reporter
 from testbed.record.run_dir import RunDir
@@ -345,3 +346,40 @@ def test_finished_configuration_does_not_wait_for_the_others(results: Path, base
     Reporter([(spec, directory) for spec in specs]).update(Progress(specs[0].title, 1, "done"))
     assert "1 of 2 runs ended" in read_text(base_url)
     assert "case=a SSGD reaches 80% in 10 s." in read_text(f"{base_url}sweep/")
+
+
+def start_sweep(results: Path) -> tuple[Reporter, list]:
+    """Finish SSGD in two configurations, and return the reporter of a command that has yet to run FedAvg in them."""
+    runs = []
+    for case in "ab":
+        FakeRun("ssgd", 1, [(10.0, 0.9)], experiment=f"sweep/case={case}").write(results)
+        specs = [make_run_spec(label, 1, f"sweep/case={case}") for label in ("ssgd", "fedavg")]
+        runs += [(spec, RunDir.for_run(results, spec)) for spec in specs]
+        write_selection(results / f"sweep/case={case}", Selection(planned={"ssgd": (1,), "fedavg": (1,)}))
+    reporter = Reporter(runs)
+    reporter.update(Progress(runs[0][0].title, 1, "done"))
+    return reporter, runs
+
+
+@pytest.mark.parametrize("page", ["", "sweep/", "sweep/case=a/"])
+def test_run_that_waits_for_its_turn_is_no_error(results: Path, base_url: str, page: str) -> None:
+    start_sweep(results)
+    text = read_text(f"{base_url}{page}")
+    assert "1 of 4 runs ended" in text and "Not shown" not in text
+
+
+def test_failed_run_is_an_error_while_the_sweep_continues(results: Path, base_url: str) -> None:
+    _, (_, (spec, directory), *_) = start_sweep(results)
+    directory.begin(spec, {})
+    directory.fail("out of memory")
+    assert "FedAvg seed 1 (failed)" in read_text(f"{base_url}sweep/")
+
+
+def test_sweep_keeps_a_configuration_while_its_next_run_is_active(results: Path, base_url: str) -> None:
+    reporter, (_, (spec, directory), *_) = start_sweep(results)
+    mark = "Partial result, from 2 of 4 runs (1 of 2 algorithms)"
+    assert mark in read_text(f"{base_url}sweep/")
+    directory.begin(spec, {})
+    reporter.update(Progress(spec.title, 1, "training"))
+    text = read_text(f"{base_url}sweep/")
+    assert "1 running" in text and mark in text
