@@ -2,6 +2,7 @@
 
 import base64
 import hashlib
+import math
 import re
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
@@ -57,7 +58,7 @@ from testbed.tools.dashboard.overview import (
 )
 from testbed.tools.dashboard.run_table import build_run_table
 from testbed.tools.dashboard.runs import Stage, is_addressable
-from testbed.tools.dashboard.summary import Detail
+from testbed.tools.dashboard.summary import Detail, PageData
 
 LOOPBACK = ("localhost", "*.localhost", "127.0.0.1", "[::1]", "::1")
 """Host names of the loopback interface. Any other name in a local request indicates DNS rebinding."""
@@ -85,7 +86,7 @@ def create_app(root: Path, hosts: Sequence[str]) -> Starlette:
 class _Pages:
     def __init__(self, index: ResultIndex) -> None:
         self._index = index
-        self._sweeps: dict[Path, tuple[SweepSummary | None, Sequence[Experiment]]] = {}
+        self._sweeps: dict[Path, dict[str, PageData]] = {}
         directory = files(__package__) / "pages"
         assets = {
             kind: read_shared_asset(kind) + (directory / f"page.{kind}").read_text("utf-8") for kind in ("css", "js")
@@ -132,9 +133,9 @@ class _Pages:
         sweep, summarised = self._summarise_sweep(directory, experiments, bool(progress), bool(num_loading))
         shows_runs = bool(sweep) or params.get("view") == "runs"
         if sweep:
-            order = [id(summary) for _, summary in sweep.configs]
-            ranks = {card.path: id(card.experiments[0].data.summary) for card in visible}
-            visible.sort(key=lambda card: order.index(ranks[card.path]) if ranks[card.path] in order else len(order))
+            by_summary = {id(summary): rank for rank, (_, summary) in enumerate(sweep.configs)}
+            ranks = {entry.path: by_summary.get(id(entry.data.summary), math.inf) for entry in summarised}
+            visible.sort(key=lambda card: ranks[card.experiments[0].path])
         listed = [item for card in visible for item in card.experiments] if shows_runs else []
         return self._render(
             request, "overview.html.j2",
@@ -159,17 +160,13 @@ class _Pages:
     def _summarise_sweep(
         self, directory: Path, experiments: Sequence[Experiment], is_active: bool, is_loading: bool
     ) -> tuple[SweepSummary | None, Sequence[Experiment]]:
-        """Return the summary of a sweep and its configurations. The previous one stays while a new one has fewer runs.
-
-        That happens because a configuration has no summary while it runs or loads.
-        """
-        sweep, summarised = self._sweeps.get(directory, (None, ()))
-        if not all(RunDir(Path(path)).done for path in _list_summarised_runs(summarised)):  # they have been replaced
-            sweep, summarised = None, ()
-        has_no_fewer = len(_list_summarised_runs(experiments)) >= len(_list_summarised_runs(summarised))
-        if has_no_fewer if is_active else not is_loading:
-            sweep, summarised = build_sweep(directory, experiments), experiments
-        self._sweeps[directory] = sweep, summarised
+        """Return the summary of a sweep and its configurations. One that runs or loads keeps its previous results."""
+        previous = self._sweeps.get(directory, {})
+        summarised = [_keep_results(entry, previous.get(entry.path)) for entry in experiments]
+        if is_loading and not (is_active or previous):
+            return None, ()
+        sweep = build_sweep(directory, summarised)
+        self._sweeps[directory] = {entry.path: entry.data for entry in summarised if sweep and entry.data.summary}
         return sweep, summarised
 
     def compare(self, request: Request) -> Response:
@@ -276,8 +273,11 @@ def _get_root_url(request: Request) -> str:
     return "../" * (request.url.path.count("/") - 1) or "./"
 
 
-def _list_summarised_runs(experiments: Sequence[Experiment]) -> list[str]:
-    return [path for entry in experiments for path in entry.data.outcomes]
+def _keep_results(experiment: Experiment, previous: PageData | None) -> Experiment:
+    """Give an experiment that is not loaded its previous results, unless their runs have been replaced."""
+    if experiment.data.headline or previous is None or not all(RunDir(Path(run)).done for run in previous.outcomes):
+        return experiment
+    return replace(experiment, data=previous)
 
 
 def _describe_sweep(

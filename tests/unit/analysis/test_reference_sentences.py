@@ -105,13 +105,10 @@ def test_sweep_counts_each_outcome_and_keeps_its_doubt():
     seen = set()
     for answers, sweep in list_sweeps():
         headline = format_sweep_headline(sweep, brief=True)
-        contested = [answer for answer in answers if answer.verdict != "uncertain lead" or answer.ranked[1:]]
-        num_alone = len(answers) - len(contested)
-        assert re.findall(r"In (\d) other", headline) == [str(num_alone)] * bool(num_alone and contested), headline
-        expected = Counter(map(name_outcome, contested or answers))
+        expected = Counter(map(name_outcome, answers))
         assert count_outcomes(headline) == expected, headline
         assert not re.search(r"has the (highest|lowest)|\b(inf|nan)\b", headline)  # a tie has a highest point too
-        num_uncertain = sum(answer.verdict == "uncertain lead" for answer in contested)
+        num_uncertain = sum(answer.verdict == "uncertain lead" for answer in answers)
         assert re.findall(r"uncertain in (\d)", headline) == [str(num_uncertain)] * bool(num_uncertain), headline
         for title in (format_sweep_title(sweep), *list_short_titles(sweep)):
             assert ("uncertain" in title) == bool(num_uncertain), title

@@ -3,10 +3,13 @@
 import math
 from dataclasses import astuple, replace
 
+import pytest
+
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, Estimate
 from testbed.analysis.measures.summary import Summary, find_leaders
 from testbed.analysis.sweep import SweepSummary, find_winner
 from testbed.analysis.text.sweep import describe_lead, format_sweep_headline, format_sweep_rows, format_sweep_title
+from testbed.record.caveat import PARTIAL, Caveat
 from testbed.spec.metric import ACCURACY
 
 CENSORED = Estimate(math.inf, math.inf, math.inf)
@@ -72,22 +75,41 @@ def test_algorithm_without_a_rival_is_not_first() -> None:
     assert format_sweep_headline(sweep) == "a reaches 80% in 2 of 2 configurations."
 
 
-def test_algorithm_does_not_win_where_its_rival_has_yet_to_run() -> None:
-    alone = replace(make_summary(a=10), unfinished=("b",))
-    parts = [alone, alone, make_summary(a=20, b=10)]
-    sweep = SweepSummary("x", tuple(({"rate": str(index)}, part) for index, part in enumerate(parts)))
-    assert format_sweep_title(sweep) == "b reaches 80% first in 1 of 1 configuration"
-    assert format_sweep_headline(sweep).endswith(". In 2 other configurations, only one algorithm has finished.")
-    assert ["a (no rival yet)" in row for row in format_sweep_rows(sweep)] == [False, True, True, False]
-    assert describe_lead(alone) == "no rival yet"
-
-    assert format_sweep_headline(replace(sweep, configs=sweep.configs[:2])) == "a reaches 80% in 2 of 2 configurations."
+def make_partial_sweep(*parts: Summary) -> SweepSummary:
+    configs = tuple(({"rate": str(index)}, part) for index, part in enumerate(parts))
+    return SweepSummary("x", configs, own_caveats=(Caveat(PARTIAL, "note", "Partial result"),))
 
 
-def test_algorithm_does_not_win_where_its_rival_has_failed() -> None:
-    def describe(*parts: Summary) -> str:
-        return format_sweep_title(SweepSummary("x", tuple(({"rate": str(id(part))}, part) for part in parts)))
+@pytest.mark.parametrize(
+    ("times", "expected"),
+    [
+        ([{"a": 10}, {"a": 10}, {"a": 20, "b": 10}], "b reaches 80% first in the only configuration compared. In 2"),
+        (
+            [{"a": 10, "b": 20}, {"a": 10, "b": 20, "c": 5}],
+            "c reaches 80% first in the only configuration compared. In 1",
+        ),
+    ],
+)
+def test_algorithm_does_not_win_where_a_rival_is_missing(times, expected) -> None:
+    headline = format_sweep_headline(make_partial_sweep(*(make_summary(**item) for item in times)))
+    assert headline.startswith(f"Partial result. {expected} other") and headline.endswith("algorithms have finished.")
 
-    alone = replace(make_summary(a=10), excluded=("seed 1: failed: out of memory",))
-    assert describe(alone, make_summary(a=20, b=10)) == "b reaches 80% first in 1 of 1 configuration"
-    assert describe(alone, make_summary(a=20)) == "a reaches 80% in 2 of 2 configurations"
+
+def test_first_algorithm_of_a_sweep_has_no_lead() -> None:
+    reached, missed = (replace(make_summary(a=time), unfinished=("b",)) for time in (10, CENSORED))
+    sweep = make_partial_sweep(reached, reached, missed)
+    assert format_sweep_headline(sweep) == (
+        "Partial result. a reaches 80% in 2 of the 3 configurations compared; in 1 more, no algorithm reaches it."
+    )
+    assert describe_lead(reached) == "no rival yet"
+    assert format_sweep_rows(make_partial_sweep(reached, make_summary(a=20, b=10)))[1][3] == "a (no rival yet)"
+
+
+def test_configurations_may_have_different_algorithms() -> None:
+    partial = make_partial_sweep(make_summary(a=10, b=20), make_summary(c=10, b=20))
+    assert (
+        format_sweep_title(partial)
+        == "a reaches 80% first or among the first in 1 of the 2 configurations compared, c in 1"
+    )
+    complete = replace(make_partial_sweep(make_summary(a=10, b=20), make_summary(a=10, b=20, c=5)), own_caveats=())
+    assert format_sweep_title(complete) == "a reaches 80% first in 1 of 2 configurations, c in 1"

@@ -172,6 +172,9 @@ def test_variable_that_a_script_sets_stays_readable(start):
         "psql host=db password=$PGPASSWORD",
         "job --password $DBPASS --token $SECRET2",
         'PWD="$HOME"',
+        'p) PASSWORD=$OPTARG;; t) TOKEN="$OPTARG";;',
+        "read -rs; PASSWORD=$REPLY",
+        'read -s -p "Your secret? " ENTERED; PASSWORD=$ENTERED',
         'sort --key "$COLUMN"',
     ],
 )

@@ -383,3 +383,13 @@ def test_sweep_keeps_a_configuration_while_its_next_run_is_active(results: Path,
     reporter.update(Progress(spec.title, 1, "training"))
     text = read_text(f"{base_url}sweep/")
     assert "1 running" in text and mark in text
+
+
+def test_complete_sweep_becomes_partial_when_an_algorithm_is_added(results: Path, base_url: str) -> None:
+    for case in "ab":
+        FakeRun("ssgd", 1, [(10.0, 0.9)], experiment=f"sweep/case={case}").write(results)
+    assert "SSGD reaches 80% in 2 of 2 configurations" in read_text(f"{base_url}sweep/")
+    reporter, (_, (spec, directory), *_) = start_sweep(results)
+    directory.begin(spec, {})
+    reporter.update(Progress(spec.title, 1, "training"))
+    assert "Partial result, from 2 of 4 runs (1 of 2 algorithms)" in read_text(f"{base_url}sweep/")
