@@ -200,7 +200,8 @@ def test_programs_and_their_input_files(tmp_path: Path) -> None:
     assert read_runs(tmp_path) == original
     (tmp_path / "input.txt").write_text('metric: {"accuracy": 0.7}\n')
     run(tmp_path)
-    assert read_runs(tmp_path, "superseded/*") == original
+    replaced, failed = sorted(read_runs(tmp_path, "superseded/*"), key=lambda files: "FAILED" in files)
+    assert [replaced] == original and b"exited with code 1" in failed["FAILED"]
     assert load(tmp_path / "results/x").metrics["accuracy"].max() == 0.7
 
 
