@@ -200,6 +200,6 @@ def _check_progress(run, steps, stalls):
         return
     if is_strict and survivors != set(workers):  # it stalls once it samples a lost worker
         return
-    assert not stalls, stalls
+    assert not [note for note in stalls if note["node"] not in run.get_failed_hosts(HORIZON)], stalls
     active = {span["node"] for span in steps if span["start"] > HORIZON - 4}
     assert active if size < len(workers) else active == survivors, (active, survivors)

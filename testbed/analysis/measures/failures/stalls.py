@@ -75,7 +75,8 @@ def find_stall(run: RunView) -> Stall | None:
     final |= _find_dependent_workers(run, final, last_active)
     if (live and all(worker in final for worker in live)) or _is_idle(run, live, last):
         return _make_stall(run, last, list(declared.values()) if live else [_Wait(last, tuple(workers))])
-    waits = final | _infer_stalled_workers(run, [worker for worker in live if worker not in final], last_active)
+    waits = {node: wait for node, wait in final.items() if not run.is_down_at_end(node)}
+    waits |= _infer_stalled_workers(run, [worker for worker in live if worker not in final], last_active)
     if not waits:
         return None
     stall = _make_stall(run, min(wait.since for wait in waits.values()), waits.values())

@@ -99,3 +99,9 @@ def test_worker_that_waits_for_a_stalled_worker_is_stalled():
     log = RoundLog(Failure("w2", 17.0)).add_rounds(17).add_rounds(2, ["w0"]).note(17.1, "w1", "stalled", "w2", 17.1)
     assert find(log) == (17.0, ("w2",), ("w1",))
     assert find(log.span("w0", "recv", 18.7, END, "w1")) == (18.7, ("w2",), ())
+
+
+@pytest.mark.parametrize("kind", ["pause", "crash"])
+def test_worker_that_fails_while_it_waits_is_lost_and_not_stalled(kind):
+    log = RoundLog(Failure("ps", 3.0, 0.5), Failure("w2", 3.2, kind=kind)).add_rounds(3).add_rounds(17, SURVIVORS)
+    assert find(log.note(END if kind == "pause" else 3.1, "w2", "stalled", "w1", 3.1)) is None
