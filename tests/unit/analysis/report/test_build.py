@@ -125,7 +125,7 @@ def test_warns_about_unfinished_run(tmp_path: Path) -> None:
     FakeRun("fedavg", 1, [(10.0, 0.5)], engine="sim").write(tmp_path)
     RunDir.for_run(tmp_path, make_run_spec("fedavg", 2)).begin(make_run_spec("fedavg", 2), {})
     page = parse_report(load_results(tmp_path, "demo"), tmp_path)
-    assert page.texts["h1"][0].startswith("FedAvg does not reach 80% within 120 s")
+    assert page.texts["h1"][0].startswith("Partial result, from 1 of 2 runs. FedAvg does not reach 80% within 120 s")
     text = " ".join(page.texts["div"])
     assert "FedAvg seed 2 (unfinished)" in text
     assert "Simulated times." in next(tmp_path.rglob("*.html")).read_text()
