@@ -51,6 +51,10 @@ def test_short_forms_keep_the_doubt_and_name_its_rival():
     for number, (answer, summary) in enumerate(list_cases()):
         is_uncertain = answer.verdict == "uncertain lead"
         assert format_title(summary).endswith(("(uncertain)", "(one seed)")) == is_uncertain, number
+        if is_uncertain and len(answer.ranked) == 1:
+            assert format_verdict(summary) == f"{answer.first.label} (no rival yet)", number
+            assert answer.experiment.has_pending, number
+            continue
         assert ("uncertain" in format_verdict(summary)) == is_uncertain, number
         if is_uncertain and not summary.has_one_seed:
             doubted = list_doubted(answer)
