@@ -302,10 +302,16 @@ def _(answer, names, seeds):
 
 @sentence(r"With one seed, the lead is uncertain")
 def _(answer):
+    if answer.experiment.has_pending:
+        return False
     return answer.verdict == "uncertain lead" and any(len(entry.times) == 1 for entry in answer.contenders[:2])
 
 
 @sentence(r"The lead is uncertain until asgd can be compared")
+def _(answer):
+    return answer.experiment.has_pending and len(answer.ranked) > 1
+
+
 @sentence(r"asgd cannot be compared yet")
 def _(answer):
     return answer.experiment.has_pending

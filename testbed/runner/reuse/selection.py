@@ -140,6 +140,18 @@ def record_selection(sweep: Sweep, results: Path, is_edited: bool, pending: Coll
             log.info("The comparison now omits %s; testbed.load(%r, all_runs=True) compares all.", runs, str(root))
 
 
+def record_added_runs(sweep: Sweep, results: Path) -> None:
+    """Mark stored results as partial if the sweep has further runs, which cannot be selected until it is tuned."""
+    root = results / sweep.name
+    if not _is_recorded(root):
+        return
+    listed = _assign_listed(sweep.assume_finalists(), results, [*list_planned_dirs(root), root], is_edited=False)
+    with skip_if_read_only():
+        for path, names in listed.items():
+            selection = read_selection(path)
+            write_selection(path, replace(selection, listed=tuple(sorted({*selection.listed, *names}))))
+
+
 def _assign_listed(
     sweep: Sweep, results: Path, directories: Collection[Path], is_edited: bool
 ) -> dict[Path, list[str]]:

@@ -20,7 +20,7 @@ from testbed.analysis.text.link_speed import TABLE_FILE
 from testbed.analysis.text.sweep import format_sweep_headline
 from testbed.analysis.text.workload import describe_model_size
 from testbed.errors import UserError
-from testbed.listing import format_count
+from testbed.listing import format_count, list_names
 from testbed.network.scaling import scale_network
 from testbed.record.caveat import Caveat, select_caveats
 from testbed.record.completeness import Scope, check_completeness, read_scope
@@ -176,8 +176,8 @@ class ResultIndex:
                 data = None if _any_active(group.runs) else self._loader.load_now(experiment, group.runs, detail)
                 yield self._build_experiment(experiment, group, data)
             elif len(experiments) == 1:
-                counts = sum(run.outcome == "done" for run in group.trials), len(group.trials)
-                data = PageData("Tuning is incomplete: {} of {} trial runs have finished so far.".format(*counts))
+                num_done = sum(run.outcome == "done" for run in group.trials)
+                data = PageData(f"Tuning is incomplete, after {format_count(num_done, 'trial run')}.")
                 yield self._build_experiment(experiment, group, data)
 
     def read_run(self, path: Path) -> Experiment | None:
@@ -297,9 +297,17 @@ def describe_unfinished_sweep(root: Path) -> str:
 def list_problems(experiments: Sequence[Experiment], sweep: SweepSummary | None, is_active: bool) -> list[Caveat]:
     """Return the errors and warnings of several experiments. While their command `is_active`, runs may be missing."""
     problems = _merge_problems(experiments, sweep)
-    if is_active and not any(run.outcome == "failed" for entry in experiments for run in entry.runs):
-        return [caveat for caveat in problems if caveat.kind != "excluded"]
-    return problems
+    if not is_active:
+        return problems
+    others = [caveat for caveat in problems if caveat.kind != "excluded"]
+    failed = []
+    for entry in experiments:
+        scope = f" with {Path(entry.path).name}" if experiments[1:] else ""
+        runs = [run for run in entry.runs if run.outcome == "failed"]
+        failed += [f"{entry.names.get(run.label, run.label)} seed {run.seed}{scope}" for run in runs]
+    if not failed:
+        return others
+    return [Caveat("excluded", "error", f"{format_count(len(failed), 'run')} failed: {list_names(failed)}"), *others]
 
 
 def _merge_problems(experiments: Sequence[Experiment], sweep: SweepSummary | None) -> list[Caveat]:

@@ -186,6 +186,8 @@ class _Pages:
         experiments = experiments[:1] if directory else list(arrange_configurations(self._index.root, experiments))
         if directory and experiments:  # a configuration changes for as long as its sweep runs
             experiments = [replace(experiments[0], status_lines=self._index.describe_progress(paths[0]))]
+        running = [path for path in paths if self._index.describe_progress(path)]
+        is_active = [any(map((self._index.root / entry.path).is_relative_to, running)) for entry in experiments]
         algorithm = directory.name if directory and directory not in paths else params.get("algorithm", "")
         plots = list_plots(experiments) if directory else {key: AXES[key][0] for key in AXES if key != "energy"}
         plot = plot if plot in plots else "time"
@@ -196,7 +198,7 @@ class _Pages:
             request, "experiments.html.j2",
             title=experiments[0].name if len(experiments) == 1 else f"Comparing {len(experiments)} experiments",
             experiments=experiments,
-            problems=[list_problems([entry], None, bool(entry.status_lines)) for entry in experiments],
+            problems=[list_problems([entry], None, flag) for entry, flag in zip(experiments, is_active, strict=True)],
             notes=[] if directory else list(filter(None, map(describe_unfinished_sweep, paths))),
             stages=self._list_stages(directory) if directory else {},
             charts=charts,
@@ -212,7 +214,7 @@ class _Pages:
             version_warnings=list_version_warnings(experiments),
             runs=build_run_table(experiments, _get_root_url(request), algorithm),
             files=_list_directory(directory, self._index.root) if directory else [],
-            live=any(entry.status_lines for entry in experiments),
+            live=bool(running) or any(entry.status_lines for entry in experiments),
         )  # fmt: skip
 
     def _render_run(self, request: Request, path: Path) -> Response:

@@ -121,6 +121,22 @@ def test_every_output_counts_runs_that_never_started(tmp_path, matrix, count):
             assert f"{mark}. " in page and "runs ended" not in page
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("matrix", "count"), [pytest.param(None, "1 of 2", marks=pytest.mark.exhaustive), (MATRIX, "2 of 4")]
+)
+def test_result_is_partial_while_an_added_algorithm_is_tuned(tmp_path, matrix, count):
+    project = Project(tmp_path, matrix=matrix, algorithms=["ssgd"], tune={"lr": [0.05, 0.1], "seeds": [9]})
+    project.run()
+    project.edit(algorithms=["ssgd", "fedavg"])
+    with pytest.raises(KeyboardInterrupt):
+        project.run(listener=Interrupter())
+    assert not list(project.root.glob("**/fedavg/seed=1"))
+    assert tb.load(project.root).answer.startswith(f"Partial result, from {count} runs (1 of 2 algorithms)")
+    project.edit(algorithms=["ssgd"])
+    assert "Partial" not in project.run().headline + tb.load(project.root).answer
+
+
 def test_missing_runs_of_a_sweep_name_their_configuration(tmp_path):
     for case in "ab":
         directory = tmp_path / f"case={case}"

@@ -99,10 +99,41 @@ def test_first_algorithm_of_a_sweep_has_no_lead() -> None:
     reached, missed = (replace(make_summary(a=time), unfinished=("b",)) for time in (10, CENSORED))
     sweep = make_partial_sweep(reached, reached, missed)
     assert format_sweep_headline(sweep) == (
-        "Partial result. a reaches 80% in 2 of the 3 configurations compared; in 1 more, no algorithm reaches it."
+        "Partial result. a reaches 80% in 2 of the 3 configurations compared; in 1 more, no algorithm reaches it. "
+        "b cannot be compared yet."
     )
+    assert sweep.to_frame()["verdict"].tolist() == ["no rival yet", "no rival yet", ""]
     assert describe_lead(reached) == "no rival yet"
     assert format_sweep_rows(make_partial_sweep(reached, make_summary(a=20, b=10)))[1][3] == "a (no rival yet)"
+
+
+@pytest.mark.parametrize("times", [{"c": 10}, {"c": 10, "d": 20}])
+def test_finalist_does_not_win_before_its_own_rivals_have_run(times) -> None:
+    sweep = make_partial_sweep(make_summary(a=10, b=20), replace(make_summary(**times), unfinished=("e",)))
+    assert format_sweep_headline(sweep) == (
+        "Partial result. a reaches 80% first in the only configuration compared. "
+        "In 1 other configuration, fewer algorithms have finished."
+    )
+
+
+def test_rival_that_has_run_nowhere_is_named() -> None:
+    part = replace(make_summary(a=10, b=20), unfinished=("c",))
+    assert format_sweep_headline(make_partial_sweep(part, part)) == (
+        "Partial result. a reaches 80% first in 2 of the 2 configurations compared. "
+        "The lead is uncertain in 2 configurations. c cannot be compared yet."
+    )
+
+
+@pytest.mark.parametrize(
+    ("target", "expected"),
+    [(0.8, "a reaches 80% in 2 of the 2 configurations compared"), (math.inf, "of a is 90.0% in 2 configurations")],
+)
+def test_control_is_no_rival(target, expected) -> None:
+    summary = make_summary(a=10, local=50)
+    first = replace(summary.algorithms[0], final=Estimate(0.9, 0.9, 0.9))
+    control = replace(summary.algorithms[1], final=Estimate(0.5, 0.5, 0.5), is_control=True)
+    part = replace(summary, target=target, algorithms=(first, control), unfinished=("b",))
+    assert f"{expected}. b cannot be compared yet." in format_sweep_headline(make_partial_sweep(part, part))
 
 
 def test_configurations_may_have_different_algorithms() -> None:

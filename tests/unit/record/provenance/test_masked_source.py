@@ -176,6 +176,11 @@ def test_variable_that_a_script_sets_stays_readable(start):
         "read -rs; PASSWORD=$REPLY",
         'read -s -p "Your secret? " ENTERED; PASSWORD=$ENTERED',
         'sort --key "$COLUMN"',
+        'PWD="$WORKDIR"',
+        'API_KEY="$APIKEY2"',
+        "TOKEN=$BEARER",
+        "read NAME ENTERED; PASSWORD=$ENTERED",
+        "read -r -t 5 ANSWER; PASSWORD=$ANSWER",
     ],
 )
 def test_ordinary_dollar_signs_stay(line):

@@ -337,7 +337,7 @@ def test_experiment_with_only_trials_shows_their_progress(results: Path, base_ur
     FakeRun("ssgd", 1, [(10.0, 0.9)], experiment="x/trials/trial=a").write(results)
     spec = make_run_spec("ssgd", 1, "x/trials/trial=b")
     RunDir.for_run(results, spec).begin(spec, {})
-    assert "Tuning is incomplete: 1 of 2 trial runs" in read_text(f"{base_url}x/")
+    assert "Tuning is incomplete, after 1 trial run." in read_text(f"{base_url}x/")
 
 
 def test_finished_configuration_does_not_wait_for_the_others(results: Path, base_url: str) -> None:
@@ -368,11 +368,18 @@ def test_run_that_waits_for_its_turn_is_no_error(results: Path, base_url: str, p
     assert "1 of 4 runs ended" in text and "Not shown" not in text
 
 
+def test_comparison_of_a_running_sweep_has_no_error(results: Path, base_url: str) -> None:
+    start_sweep(results)
+    text = read_text(f"{base_url}compare?experiment=sweep")
+    assert "Partial result" in text and "Not shown" not in text
+
+
 def test_failed_run_is_an_error_while_the_sweep_continues(results: Path, base_url: str) -> None:
     _, (_, (spec, directory), *_) = start_sweep(results)
     directory.begin(spec, {})
     directory.fail("out of memory")
-    assert "FedAvg seed 1 (failed)" in read_text(f"{base_url}sweep/")
+    text = read_text(f"{base_url}sweep/")
+    assert "1 run failed: FedAvg seed 1 with case=a" in text and "(missing)" not in text
 
 
 def test_sweep_keeps_a_configuration_while_its_next_run_is_active(results: Path, base_url: str) -> None:
