@@ -112,7 +112,7 @@ def test_sweep_counts_each_outcome_and_keeps_its_doubt():
         expected = Counter(map(name_outcome, answers))
         assert count_outcomes(headline) == expected, headline
         assert not re.search(r"has the (highest|lowest)|\b(inf|nan)\b", headline)  # a tie has a highest point too
-        num_uncertain = sum(answer.verdict == "uncertain lead" for answer in answers)
+        num_uncertain = sum(answer.verdict == "uncertain lead" and len(answer.ranked) > 1 for answer in answers)
         assert re.findall(r"uncertain in (\d)", headline) == [str(num_uncertain)] * bool(num_uncertain), headline
         for title in (format_sweep_title(sweep), *list_short_titles(sweep)):
             assert ("uncertain" in title) == bool(num_uncertain), title

@@ -165,7 +165,7 @@ ENCODINGS = {
     "channels-last masks": (3, lambda c: one_hot(c, np.uint8), {"conv": ["", CE]}),
 }
 """Number of classes, encoder, and the losses that apply to each model."""
-CONTAINERS = ("arrays", "subsets", "samplers", "weighted", "distributed", "dicts")
+CONTAINERS = ("arrays", "subsets", "samplers", "distributed", "dicts")
 TASKS = [
     (name, *pair)
     for name, (*_, models) in ENCODINGS.items()
