@@ -46,8 +46,8 @@ _PLACEHOLDER = re.compile(r"""<[^<>]*>|\[\w*\]|\{[^{}]*\}|%\w|\W*|["']?( ?\+ .*|
 _REFERENCE = re.compile(
     r"""\$(
         \{\w+\} | \w{1,3}
-        | [A-Z\d]*(_[A-Z\d_]*|KEY|TOKEN|DIR)\d?    # the usual name of an environment variable
-        | [A-Z]*(PASS(WORD|WD|PHRASE|CODE)?|PWD?|SECRET|CREDS?|AUTH|BEARER)\d? | HOME | USER | OPTARG | REPLY | RANDOM
+        | [A-Z\d]*(_[A-Z\d_]*|KEY|TOKEN)    # the usual name of an environment variable
+        | [A-Z]*(PASS(WORD|WD|PHRASE|CODE)?|PWD?|SECRET|CREDS?|AUTH)\d? | HOME | USER | OPTARG | REPLY | RANDOM
         | (db)?(password|passwd|pass|secret) | [a-z]*token | [a-z_]+_(password|passwd|pass|pwd?|token|key)
     )""",
     re.VERBOSE,
@@ -118,7 +118,7 @@ def is_reference(value: str, text: str = "") -> bool:
     name = value.removeprefix("$")
     if name == value or not name.isidentifier():
         return False
-    return bool(re.search(rf"\b{name} *=|\b(for|read( [\w.-]+| [\"'][^\"'\n]*[\"'])*) {name}\b", text))
+    return bool(re.search(rf"\b{name} *=|\b(for|read( -\w+| [\"'][^\"'\n]*[\"'])*) {name}\b", text))
 
 
 def _is_secret_value(name: str, value: str) -> bool:

@@ -143,9 +143,10 @@ def record_selection(sweep: Sweep, results: Path, is_edited: bool, pending: Coll
 def record_added_runs(sweep: Sweep, results: Path) -> None:
     """Mark stored results as partial if the sweep has further runs, which cannot be selected until it is tuned."""
     root = results / sweep.name
-    if not _is_recorded(root):
+    has_finalists = any(config.experiment.tune and config.experiment.tune.finalists for config in sweep.configs)
+    if has_finalists or not _is_recorded(root):  # new finalists replace runs, and add none
         return
-    listed = _assign_listed(sweep.assume_finalists(), results, [*list_planned_dirs(root), root], is_edited=False)
+    listed = _assign_listed(sweep, results, [*list_planned_dirs(root), root], is_edited=False)
     with skip_if_read_only():
         for path, names in listed.items():
             selection = read_selection(path)

@@ -137,6 +137,17 @@ def test_result_is_partial_while_an_added_algorithm_is_tuned(tmp_path, matrix, c
     assert "Partial" not in project.run().headline + tb.load(project.root).answer
 
 
+@pytest.mark.exhaustive
+def test_eliminated_algorithms_are_not_missing_during_further_trials(tmp_path):
+    tune = {"lr": [0.05, 0.1], "seeds": [9], "finalists": 1}
+    project = Project(tmp_path, algorithms=[{"fedavg": {"local_steps": 30}}, "ssgd"], tune=tune)
+    assert [row.algorithm for row in project.run().summary.ranked] == ["ssgd"]
+    project.edit(tune=tune | {"lr": [0.05, 0.1, 0.2]})
+    with pytest.raises(KeyboardInterrupt):
+        project.run(listener=Interrupter())
+    assert "Partial" not in tb.load(project.root).answer
+
+
 def test_missing_runs_of_a_sweep_name_their_configuration(tmp_path):
     for case in "ab":
         directory = tmp_path / f"case={case}"
