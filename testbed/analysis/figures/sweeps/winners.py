@@ -9,7 +9,7 @@ from matplotlib.patches import Rectangle
 
 from testbed.analysis.figures.drawing.paper_layout import CHAR_WIDTH, CMAP, LABEL_SIZE, SMALL_SIZE, FigureLike
 from testbed.analysis.figures.drawing.styles import BLACK, GREY
-from testbed.analysis.measures.summary import Summary
+from testbed.analysis.measures.summary import Summary, Verdict
 from testbed.analysis.quantities import format_time
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.axis_labels import format_axis
@@ -68,7 +68,7 @@ def draw_winners(fig: FigureLike, sweep: SweepSummary) -> None:
 def _draw_cell(axes: Axes, x: int, y: int, summary: Summary, width: float, max_time: float) -> None:
     """Draw a cell that is `width` points wide. A bar of `max_time` seconds fills it, as does any final score."""
     best = summary.leaders if summary.winners else summary.winning_rows
-    is_clear = len(best) == 1 and not (summary.winning_control or summary.unfinished)
+    is_clear = summary.verdict is Verdict.SIGNIFICANT
     title = format_fastest(summary)
     shade = 0.0
     if is_clear and summary.has_target:

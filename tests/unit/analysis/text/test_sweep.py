@@ -4,7 +4,9 @@ import math
 from dataclasses import astuple, replace
 
 import pytest
+from matplotlib.figure import Figure
 
+from testbed.analysis.figures.sweeps.winners import draw_winners
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, Estimate
 from testbed.analysis.measures.summary import Summary, find_leaders
 from testbed.analysis.sweep import SweepSummary, find_winner
@@ -134,6 +136,15 @@ def test_control_is_no_rival(target, expected) -> None:
     control = replace(summary.algorithms[1], final=Estimate(0.5, 0.5, 0.5), is_control=True)
     part = replace(summary, target=target, algorithms=(first, control), unfinished=("b",))
     assert f"{expected}. b cannot be compared yet." in format_sweep_headline(make_partial_sweep(part, part))
+
+
+def test_only_a_significant_lead_is_blue() -> None:
+    clear = make_summary(a=10, b=20)
+    rows = tuple(replace(row, num_seeds=1, num_reached=1, times={0: row.time.value}) for row in clear.algorithms)
+    figure = Figure()
+    draw_winners(figure, make_partial_sweep(clear, replace(clear, algorithms=rows), replace(clear, unfinished=("c",))))
+    colours = [patch.get_facecolor() for patch in figure.axes[0].patches if patch.get_fill()]
+    assert [blue > red for red, _, blue, _ in colours] == [True, False, False]
 
 
 def test_configurations_may_have_different_algorithms() -> None:
